@@ -104,14 +104,22 @@ async fn services(registry: &Registry) -> Result<()> {
 
 /// The range of services as an object. What it says is a setting of the server, so that nobody has to accept it.
 async fn service_range(registry: &Registry) -> Result<()> {
-    let cidr = registry.config.service_cidr.trunc().to_string();
+    let cidrs: Vec<String> = registry.pool.cidrs.iter().map(ToString::to_string).collect();
     let range = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"},
-        "spec": {"cidrs": [cidr]},
+        "spec": {"cidrs": cidrs},
     });
     let Ok(subject) = subject(registry, "servicecidrs", "", &range) else { return Ok(()) };
     if exists(registry, &subject).await? {
-        return Ok(());
+        // A cluster may gain its second family; no other change of the ranges is possible.
+        let widened = |known: &Value| {
+            let mut known = if known.is_null() { range.clone() } else { known.clone() };
+            if known["spec"]["cidrs"] == json!([cidrs.first()]) {
+                known["spec"] = range["spec"].clone();
+            }
+            known
+        };
+        return settle(registry, &subject, widened).await.map(drop);
     }
     ensure(registry, "servicecidrs", "", range.clone()).await?;
     let mut ready = range;
@@ -125,7 +133,7 @@ async fn service_range(registry: &Registry) -> Result<()> {
 
 async fn kubernetes_service(registry: &Registry) -> Result<()> {
     let config = &registry.config;
-    let first = registry.allocator.first().ok_or_else(|| Error::bad_request("service_cidr is too small"))?;
+    let first = registry.pool.first().ok_or_else(|| Error::bad_request("service_cidr is too small"))?;
     let labels = json!({"component": "apiserver", "provider": "kubernetes"});
     let service = json!({
         "apiVersion": "v1", "kind": "Service",

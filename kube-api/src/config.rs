@@ -14,6 +14,8 @@ use crate::error::{Error, Result};
 pub struct Config {
     /// Addresses of services; the first one is the `kubernetes` service's. Default: 10.96.0.0/12.
     pub service_cidr: IpNet,
+    /// Addresses of the other family, for services that want both (dual stack) or that one. Default: none.
+    pub secondary_service_cidr: Option<IpNet>,
     /// Ports of NodePort and LoadBalancer services. Default: 30000-32767.
     pub node_ports: RangeInclusive<u16>,
     /// Where pods reach this server: what the `kubernetes` service leads to, unless it is a loopback address.
@@ -66,6 +68,7 @@ impl Default for Config {
         let issuer = "https://kubernetes.default.svc.cluster.local".to_owned();
         Self {
             service_cidr: IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(10, 96, 0, 0), 12)),
+            secondary_service_cidr: None,
             node_ports: 30000..=32767,
             advertise_address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             advertise_port: 6443,
@@ -109,6 +112,11 @@ impl Config {
             (
                 self.service_cidr.prefix_len() < self.service_cidr.max_prefix_len(),
                 "service_cidr is too small",
+            ),
+            (
+                self.secondary_service_cidr
+                    .is_none_or(|other| other.addr().is_ipv4() != self.service_cidr.addr().is_ipv4()),
+                "the two address ranges of services must be of different IP families",
             ),
         ];
         let failed = checks.iter().find(|(holds, _)| !holds);

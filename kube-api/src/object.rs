@@ -217,6 +217,11 @@ pub(crate) fn meta_list<'v>(object: &'v Value, key: &str) -> Vec<&'v str> {
     list.into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
+/// The list at a JSON pointer, empty when absent.
+pub(crate) fn list<'v>(object: &'v Value, pointer: &str) -> &'v [Value] {
+    object.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
 /// The text at a JSON pointer, empty when absent.
 pub(crate) fn text<'v>(object: &'v Value, pointer: &str) -> &'v str {
     object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()

@@ -1,8 +1,9 @@
-//! Which families of addresses a service has, in a cluster with one family.
+//! Which families of addresses a service has.
 
 use serde_json::{Map, Value, json};
 
 use super::needs;
+use super::share::family;
 use crate::field::FieldError;
 
 const SINGLE: &str = "SingleStack";
@@ -21,54 +22,21 @@ fn other(family: &str) -> &'static str {
     if family == "IPv4" { "IPv6" } else { "IPv4" }
 }
 
-/// Completes the families and their policy. `family`: the cluster's.
-pub(super) fn complete(spec: &mut Value, old: Option<&Value>, family: &str) -> Result<(), Vec<FieldError>> {
+/// Completes the families and their policy. `cluster`: the families that the cluster has, its first one first.
+pub(super) fn complete(
+    spec: &mut Value,
+    old: Option<&Value>,
+    cluster: &[&str],
+) -> Result<(), Vec<FieldError>> {
     let old = old.filter(|old| needs::address(old));
     if !needs::address(spec) || old.is_some_and(|old| stays(spec, old)) {
         return Ok(());
     }
-    let headless = strings(spec, "clusterIPs").first() == Some(&"None");
-    let selects =
-        spec.get("selector").and_then(Value::as_object).is_some_and(|selector| !selector.is_empty());
-    let free = headless && !selects;
-    let wanted = match (policy(spec), old.map_or("", policy)) {
-        ("", "") if free => REQUIRE,
-        ("", "") => SINGLE,
-        ("", before) => before,
-        (given, _) => given,
-    }
-    .to_owned();
-    if let (Some(old), true) = (old, wanted == SINGLE) {
-        for key in ["clusterIPs", "ipFamilies"] {
-            if strings(spec, key) == strings(old, key) {
-                spec.get_mut(key).and_then(Value::as_array_mut).into_iter().for_each(|list| list.truncate(1));
-            }
-        }
-    }
-    let mut families: Vec<String> = strings(spec, "ipFamilies").into_iter().map(str::to_owned).collect();
-    let mut errors = conflicts(spec, &wanted, families.len());
-    for (at, address) in strings(spec, "clusterIPs").into_iter().enumerate().skip(families.len()) {
-        let of_address = if address.contains(':') { "IPv6" } else { "IPv4" };
-        if address != "None" && of_address != family {
-            let detail = format!("{of_address} is not configured on this cluster");
-            errors.push(FieldError::invalid(
-                format!("spec.clusterIPs[{at}]"),
-                spec["clusterIPs"].clone(),
-                detail,
-            ));
-        }
-    }
-    if families.is_empty() {
-        families.push(family.to_owned());
-    }
-    if free {
-        // Who brings the endpoints may bring them of any family.
-        if families.len() == 1 && wanted != SINGLE {
-            families.extend(families.first().map(|first| other(first).to_owned()));
-        }
-    } else if errors.is_empty() {
-        errors = unavailable(&wanted, &families, family);
-    }
+    let usual = if is_free(spec) { REQUIRE } else { SINGLE };
+    let said = [policy(spec), old.map_or("", policy)].into_iter().find(|said| !said.is_empty());
+    let wanted = said.unwrap_or(usual).to_owned();
+    let mut errors = old.map(|old| narrow(spec, old, &wanted)).unwrap_or_default();
+    let families = families(spec, &wanted, cluster, &mut errors);
     let Some(spec) = spec.as_object_mut() else { return Ok(()) };
     if errors.is_empty() {
         set(spec, &wanted, &families);
@@ -76,6 +44,55 @@ pub(super) fn complete(spec: &mut Value, old: Option<&Value>, family: &str) -> R
         return Err(errors);
     }
     Ok(())
+}
+
+/// Who has no address and brings the endpoints may bring them of any family.
+fn is_free(spec: &Value) -> bool {
+    strings(spec, "clusterIPs").first() == Some(&"None")
+        && spec["selector"].as_object().is_none_or(Map::is_empty)
+}
+
+/// The second family goes when the policy says so, and only then.
+fn narrow(spec: &mut Value, old: &Value, wanted: &str) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for (key, called) in [("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")] {
+        let (now, then) = (strings(spec, key), strings(old, key));
+        if wanted != SINGLE && (1..then.len()).contains(&now.len()) {
+            let detail = format!("must be 'SingleStack' to release the secondary {called}");
+            errors.push(FieldError::invalid("spec.ipFamilyPolicy", wanted, detail));
+        } else if wanted == SINGLE && now == then {
+            spec.get_mut(key).and_then(Value::as_array_mut).into_iter().for_each(|list| list.truncate(1));
+        }
+    }
+    errors
+}
+
+/// Those that are named, those of further addresses, and those that the policy asks for.
+fn families(spec: &Value, wanted: &str, cluster: &[&str], errors: &mut Vec<FieldError>) -> Vec<String> {
+    let mut families = strings(spec, "ipFamilies");
+    errors.extend(conflicts(spec, wanted, families.len()));
+    let addresses = strings(spec, "clusterIPs").into_iter().enumerate().skip(families.len());
+    for (at, family) in addresses.filter_map(|(at, address)| Some((at, family(address.parse().ok()?)))) {
+        if !cluster.contains(&family) {
+            let detail = format!("{family} is not configured on this cluster");
+            errors.push(FieldError::invalid(
+                format!("spec.clusterIPs[{at}]"),
+                spec["clusterIPs"].clone(),
+                detail,
+            ));
+        }
+        families.push(family);
+    }
+    if families.is_empty() {
+        families.extend(cluster.first());
+    }
+    if errors.is_empty() && !is_free(spec) {
+        *errors = unavailable(wanted, &families, cluster);
+    }
+    if let ([only], true) = (&families[..], wanted != SINGLE && (is_free(spec) || cluster.len() > 1)) {
+        families.push(other(only));
+    }
+    families.into_iter().map(str::to_owned).collect()
 }
 
 /// What an earlier version stored stays as long as nobody changes it, whatever the cluster has. Answers whether nobody does.
@@ -115,72 +132,18 @@ fn conflicts(spec: &Value, wanted: &str, families: usize) -> Vec<FieldError> {
 }
 
 /// What the cluster does not have.
-fn unavailable(wanted: &str, families: &[String], family: &str) -> Vec<FieldError> {
+fn unavailable(wanted: &str, families: &[&str], cluster: &[&str]) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    if wanted == REQUIRE {
+    if wanted == REQUIRE && cluster.len() < 2 {
         let detail = "this cluster is not configured for dual-stack services";
         errors.push(FieldError::invalid("spec.ipFamilyPolicy", wanted, detail));
     }
-    for (at, given) in families.iter().enumerate().filter(|(_, given)| *given != family) {
+    for (at, given) in families.iter().enumerate().filter(|(_, given)| !cluster.contains(given)) {
         let path = format!("spec.ipFamilies[{at}]");
-        errors.push(FieldError::invalid(path, given.as_str(), "not configured on this cluster"));
+        errors.push(FieldError::invalid(path, *given, "not configured on this cluster"));
     }
     errors
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[track_caller]
-    fn check(mut spec: Value, old: Option<Value>, expected: Result<Value, &str>) {
-        let done = complete(&mut spec, old.as_ref(), "IPv4");
-        let found = done.map(|()| json!([spec["ipFamilyPolicy"], spec["ipFamilies"]]));
-        assert_eq!(found.map_err(|errors| errors[0].to_string()), expected.map_err(str::to_owned));
-    }
-
-    #[test]
-    fn services_have_the_clusters_family() {
-        let single = || Ok(json!([SINGLE, ["IPv4"]]));
-        check(json!({"type": "ClusterIP"}), None, single());
-        check(json!({"type": "ClusterIP", "clusterIPs": ["None"], "selector": {"a": "b"}}), None, single());
-        check(json!({"clusterIPs": ["None"]}), None, Ok(json!([REQUIRE, ["IPv4", "IPv6"]])));
-        check(json!({"type": "ExternalName"}), None, Ok(json!([null, null])));
-        check(json!({"ipFamilyPolicy": PREFER}), None, Ok(json!([PREFER, ["IPv4"]])));
-        check(json!({}), Some(json!({"ipFamilyPolicy": PREFER})), Ok(json!([PREFER, ["IPv4"]])));
-        check(json!({}), Some(json!({"type": "ExternalName"})), single());
-    }
-
-    #[test]
-    fn what_was_stored_stays_until_somebody_changes_it() {
-        let stored = json!({"ipFamilyPolicy": REQUIRE, "ipFamilies": ["IPv4"], "clusterIPs": ["10.0.0.1"]});
-        check(stored.clone(), Some(stored.clone()), Ok(json!([REQUIRE, ["IPv4"]])));
-        check(json!({}), Some(stored.clone()), Ok(json!([REQUIRE, ["IPv4"]])));
-        check(
-            json!({"ipFamilies": ["IPv6"], "ipFamilyPolicy": SINGLE}),
-            Some(stored),
-            Err("spec.ipFamilies[0]: Invalid value: \"IPv6\": not configured on this cluster"),
-        );
-    }
-
-    #[test]
-    fn what_the_cluster_lacks_is_refused() {
-        check(
-            json!({"ipFamilies": ["IPv6"]}),
-            None,
-            Err("spec.ipFamilies[0]: Invalid value: \"IPv6\": not configured on this cluster"),
-        );
-        check(
-            json!({"ipFamilyPolicy": REQUIRE}),
-            None,
-            Err(
-                "spec.ipFamilyPolicy: Invalid value: \"RequireDualStack\": this cluster is not configured for dual-stack services",
-            ),
-        );
-        check(
-            json!({"clusterIPs": ["fd00::1"]}),
-            None,
-            Err("spec.clusterIPs[0]: Invalid value: [\"fd00::1\"]: IPv6 is not configured on this cluster"),
-        );
-    }
-}
+mod tests;

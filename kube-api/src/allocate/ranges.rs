@@ -9,10 +9,10 @@ use crate::view::{KindName, Objects};
 const RANGES: KindName = ("networking.k8s.io", "servicecidrs");
 
 /// What says which ranges there are besides the one of the server's settings.
-pub(crate) const RANGE_KINDS: &[KindName] = &[RANGES];
+pub(super) const RANGE_KINDS: &[KindName] = &[RANGES];
 
 /// The ranges of `ServiceCIDR`s that may be used. One that no controller has looked at may, so that it works without any.
-pub(crate) fn usable_ranges(objects: &Objects) -> Vec<IpNet> {
+pub(super) fn usable_ranges(objects: &Objects) -> Vec<IpNet> {
     let ready = objects.of(RANGES.0, RANGES.1).filter(|range| is_ready(range));
     let texts = ready.filter_map(|range| range.pointer("/spec/cidrs")?.as_array()).flatten();
     texts.filter_map(|text| text.as_str()?.parse().ok()).collect()

@@ -25,6 +25,8 @@ pub struct Lifecycle {
     pub is_ending: bool,
     /// The finalizer that an object gets when it is first deleted, for whoever cleans up after it.
     pub cleanup: Option<&'static str>,
+    /// Whether objects get addresses and ports of nodes, as Services do.
+    pub(crate) has_addresses: bool,
 }
 
 impl Lifecycle {
@@ -39,6 +41,7 @@ impl Lifecycle {
         strategic_merge: true,
         is_ending: false,
         cleanup: None,
+        has_addresses: false,
     };
 }
 

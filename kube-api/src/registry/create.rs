@@ -107,17 +107,11 @@ impl Registry {
         let mut warnings = kind.warnings(&object);
         warnings.extend(self.advice(&review, &object, None).await?);
         let claim = self.allocate(subject, &mut object, None, options.dry_run).await?;
-        let written = match self.insert(subject, object, owners, options.dry_run).await {
-            Ok(written) => written,
-            Err(error) => {
-                self.undo(subject, &claim, options.dry_run).await;
-                return Err(error);
-            }
-        };
-        if !options.dry_run {
-            claim.keep();
+        let written = self.insert(subject, object, owners, options.dry_run).await;
+        if written.is_err() {
+            claim.undo().await;
         }
-        Ok(written.warned(warnings))
+        Ok(written?.warned(warnings))
     }
 
     async fn insert(

@@ -1,6 +1,5 @@
 //! The generic path of every kind over the store: there is one implementation of each verb, and a kind is a row.
 
-mod addresses;
 mod apply;
 mod assign;
 mod charge;
@@ -33,7 +32,7 @@ use serde_json::Value;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::admission::{Admission, Reviews};
-use crate::allocate::Allocator;
+use crate::allocate::Pool;
 use crate::auth::User;
 use crate::cache::Cache;
 use crate::catalog::{Catalog, Served};
@@ -60,7 +59,7 @@ pub(crate) struct Registry {
     /// The same, if it encrypts.
     pub(crate) encrypted: Option<Arc<EncryptedStore>>,
     pub(crate) config: Config,
-    pub(crate) allocator: Allocator,
+    pub(crate) pool: Pool,
     pub(crate) admission: Vec<Arc<dyn Admission>>,
     pub(crate) reviews: Reviews,
     /// What is served, which may change at any time: a call looks once and goes on with what it saw.
@@ -123,7 +122,7 @@ impl Registry {
     ) -> Self {
         let stop = CancellationToken::new();
         Self {
-            allocator: Allocator::new(&config),
+            pool: Pool::new(&config),
             known: known::Known::default(),
             turns: charge::Turns::default(),
             random: Mutex::new(config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed)),

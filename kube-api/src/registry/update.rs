@@ -133,11 +133,10 @@ impl Registry {
         };
         let replaced = self.replace(subject, options, stored, Some(&current), (&object, &owners)).await;
         if let (Some(claim), Err(_) | Ok(None)) = (&claim, &replaced) {
-            self.undo(subject, claim, options.dry_run).await;
+            claim.undo().await;
         }
         let Some(replaced) = replaced? else { return Ok(None) };
-        if let (Some(claim), false) = (claim, options.dry_run) {
-            claim.keep();
+        if claim.is_some() && !options.dry_run {
             self.release(subject, &current, Some(&object)).await;
         }
         object::set_version(&mut object, replaced.revision);

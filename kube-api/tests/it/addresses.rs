@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kube_api::Config;
-use kube_store::MemoryStore;
+use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
 
 use crate::raw::{Admin, admin};
@@ -74,7 +74,7 @@ async fn further_ranges_have_further_addresses() {
     let config = Config { service_cidr: "10.0.0.0/30".parse().unwrap(), ..Config::default() };
     let admin = Admin::with(config).await;
     address(&admin, "a", json!({"ports": ports()})).await;
-    assert_eq!(admin.post(SERVICES, service("b", json!({"ports": ports()}))).await.code, 422, "it is full");
+    assert_eq!(admin.post(SERVICES, service("b", json!({"ports": ports()}))).await.code, 500, "it is full");
     let range = json!({"metadata": {"name": "more"}, "spec": {"cidrs": ["203.0.113.0/24"]}});
     admin.post("/apis/networking.k8s.io/v1/servicecidrs", range).await.ok();
     let wanted = service("b", json!({"clusterIP": "203.0.113.10", "ports": ports()}));
@@ -109,4 +109,72 @@ async fn anybody_may_note_an_address() {
     admin.delete(&one).await.ok();
     admin.delete(&format!("{ADDRESSES}?labelSelector=type%3Dlink-local")).await.ok();
     assert_eq!((count("broadcast").await, count("link-local").await), (0, 0));
+}
+
+fn on_nodes(name: &str, port: Value) -> Value {
+    service(name, json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": port}]}))
+}
+
+#[tokio::test]
+async fn two_servers_share_the_ports_of_nodes() {
+    let (store, config) =
+        (Arc::new(MemoryStore::new()), Config { node_ports: 30000..=30009, ..Config::default() });
+    let both = [Admin::over(Arc::clone(&store), config.clone()).await, Admin::over(store, config).await];
+    let made = (0..10).map(|n| both[n % 2].post(SERVICES, on_nodes(&format!("s{n}"), Value::Null)));
+    let made = futures::future::join_all(made).await;
+    let port = |made: &crate::raw::Answer| made.ok()["spec"]["ports"][0]["nodePort"].as_u64().unwrap();
+    assert_eq!(made.iter().map(port).collect::<std::collections::BTreeSet<_>>(), (30000..=30009).collect());
+    let full = both[0].post(SERVICES, on_nodes("more", Value::Null)).await.status().2;
+    assert_eq!(full, "Internal error occurred: failed to allocate a nodePort: range is full");
+    let addresses = both[0].get(ADDRESSES).await.ok()["items"].take();
+    assert_eq!(addresses.as_array().unwrap().len(), 11, "who is refused keeps no address");
+    both[1].delete(&format!("{SERVICES}/s0")).await.ok();
+    assert_eq!(port(&both[0].post(SERVICES, on_nodes("more", Value::Null)).await), port(&made[0]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn ports_are_right_after_an_upgrade_and_after_a_crash() {
+    let store = Arc::new(MemoryStore::new());
+    let config = Config { clock: kube_api::Clock::starting_at(jiff::Timestamp::now()), ..Config::default() };
+    Admin::over(Arc::clone(&store), config.clone())
+        .await
+        .post(SERVICES, on_nodes("a", 30001.into()))
+        .await
+        .ok();
+    // Format 1 has no records of ports.
+    assert_eq!(store.delete("/registry/ranges/nodeports/30001").await.unwrap().deleted, 1);
+    let admin = Admin::over(Arc::clone(&store), config).await;
+    let code = async || admin.post(SERVICES, on_nodes("b", 30001.into())).await.code;
+    assert_eq!(code().await, 422);
+    store.delete("/registry/core/services/default/a").await.unwrap();
+    assert_eq!(code().await, 422, "its service may be on its way");
+    tokio::time::sleep(std::time::Duration::from_secs(62)).await;
+    assert_eq!(code().await, 201);
+}
+
+#[tokio::test]
+async fn a_cluster_and_its_services_gain_a_second_family() {
+    let store = Arc::new(MemoryStore::new());
+    let first =
+        address(&Admin::over(Arc::clone(&store), Config::default()).await, "a", json!({"ports": ports()}))
+            .await;
+    let config = Config { secondary_service_cidr: "fd00::/112".parse().ok(), ..Config::default() };
+    let admin = Admin::over(store, config).await;
+    let range = admin.get("/apis/networking.k8s.io/v1/servicecidrs/kubernetes").await.ok();
+    assert_eq!(range["spec"]["cidrs"], json!(["10.96.0.0/12", "fd00::/112"]));
+    let edit =
+        async |spec: Value| admin.patch(&format!("{SERVICES}/a"), "merge-patch", json!({"spec": spec})).await;
+    let both = edit(json!({"ipFamilyPolicy": "RequireDualStack"})).await.ok()["spec"].take();
+    assert_eq!((&both["ipFamilies"], &both["clusterIPs"][0]), (&json!(["IPv4", "IPv6"]), &json!(first)));
+    let second = format!("{ADDRESSES}/{}", both["clusterIPs"][1].as_str().unwrap());
+    admin.get(&second).await.ok();
+    assert_eq!(edit(json!({"clusterIPs": [first]})).await.code, 422);
+    assert_eq!(
+        edit(json!({"ipFamilyPolicy": "SingleStack"})).await.ok()["spec"]["clusterIPs"],
+        json!([first])
+    );
+    assert_eq!(admin.get(&second).await.code, 404);
+    assert!(
+        address(&admin, "b", json!({"ipFamilies": ["IPv6"], "ports": ports()})).await.starts_with("fd00::")
+    );
 }

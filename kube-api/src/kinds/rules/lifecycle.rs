@@ -48,6 +48,7 @@ const KEEP_STATUS: Names = &[("", "Node")];
 const EXPIRE: Names = &[("", "Event"), ("events.k8s.io", "Event")];
 /// Their objects go first.
 const CLEANED_UP: Names = &[("apiextensions.k8s.io", "CustomResourceDefinition")];
+const ADDRESSED: Names = &[("", "Service")];
 const SPEC_FINALIZERS: Names = &[("", "Namespace")];
 
 pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
@@ -61,6 +62,7 @@ pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
         keeps_status: is_in(KEEP_STATUS),
         returns_deleted: is_in(RETURNED),
         spec_finalizers: is_in(SPEC_FINALIZERS),
+        has_addresses: is_in(ADDRESSED),
         cleanup: is_in(CLEANED_UP).then_some(crate::custom::CLEANUP),
         ..Lifecycle::DEFAULT
     }
