@@ -1,5 +1,6 @@
 //! Flags as upstream's programs have them.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches};
@@ -26,6 +27,32 @@ pub fn read<F: CommandFactory + FromArgMatches>(ignored: &[Ignored]) -> Result<F
         eprintln!("note: --{name} has no effect: {reason}");
     }
     F::from_arg_matches(&matches)
+}
+
+/// Reads `Name=true` and the like; says on stderr which gates have no effect.
+///
+/// # Errors
+/// A value that is neither true nor false.
+#[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
+pub fn gates(list: &[String], known: &[&str]) -> Result<BTreeMap<String, bool>, crate::Failure> {
+    let mut gates = BTreeMap::new();
+    for item in list.iter().filter(|item| !item.is_empty()) {
+        let (name, value) = item.split_once('=').ok_or_else(|| format!("missing bool value for {item}"))?;
+        let on = match value {
+            "true" | "True" | "TRUE" | "t" | "T" | "1" => true,
+            "false" | "False" | "FALSE" | "f" | "F" | "0" => false,
+            _ => {
+                let cause = format!("strconv.ParseBool: parsing {value:?}: invalid syntax");
+                return Err(format!("invalid value of {name}={value}, err: {cause}").into());
+            }
+        };
+        if known.contains(&name) {
+            gates.insert(name.to_owned(), on);
+        } else {
+            eprintln!("note: the feature gate {name} has no effect");
+        }
+    }
+    Ok(gates)
 }
 
 /// The level of logs that `--v` asks for, in the subscriber's words.

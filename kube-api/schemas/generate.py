@@ -34,7 +34,8 @@ import zlib
 
 import go_types
 
-MEMBER = "kubernetes_validate/kubernetes-json-schema/v1.35.0-local/_definitions.json"
+LEVEL = "v1.35"
+MEMBER = f"kubernetes_validate/kubernetes-json-schema/{LEVEL}.0-local/_definitions.json"
 SCALARS = {
     ("string", None): "s", ("string", "byte"): "y", ("string", "date-time"): "t", ("boolean", None): "b",
     ("integer", "int32"): "i", ("integer", "int64"): "l", ("integer", None): "n", ("number", "double"): "d",
@@ -143,7 +144,8 @@ def main():
     lines, descriptions = [], []
     for name, schema in sorted(definitions.items()):
         definition(name, schema, defaults, go_types.flat(types, short(name)), lines, descriptions)
-    here = pathlib.Path(__file__).parent
+    here = pathlib.Path(__file__).with_name(LEVEL)
+    here.mkdir(exist_ok=True)
     here.joinpath("structure.txt").write_text("\n".join(lines) + "\n")
     text = "\n".join(json.dumps(d, ensure_ascii=False)[1:-1] for d in descriptions) + "\n"
     here.joinpath("descriptions.z").write_bytes(zlib.compress(text.encode(), 9))

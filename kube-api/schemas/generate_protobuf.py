@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Write protobuf.txt: how each API type is written in protobuf, and which JSON field a field is.
 
-    ./generate_protobuf.py SOURCE > protobuf.txt
+    ./generate_protobuf.py SOURCE v1.35/structure.txt > v1.35/protobuf.txt
 
 SOURCE is a Kubernetes source tree: its `generated.proto` files say which number and type a field has, its Go types how the field is
 called in JSON and what becomes of a zero. There is a line for each message that an object of a kind in structure.txt may hold:
@@ -123,7 +123,7 @@ def group(source, package):
 def main():
     source = sys.argv[1]
     writer = Writer(source)
-    for line in pathlib.Path(__file__).with_name("structure.txt").read_text().splitlines():
+    for line in pathlib.Path(sys.argv[2]).read_text().splitlines():
         if not line.startswith(" "):
             name = line
         elif line.startswith(" #"):

@@ -52,6 +52,7 @@ pub(crate) async fn run(
         part("priority and fairness", flow),
         part("roles", roles),
         part("services", services(registry)),
+        part("token tracking", token_tracking(registry)),
         part("priority classes", priority_classes(registry)),
     )?;
     Ok((advertiser, flow))
@@ -95,6 +96,17 @@ async fn priority_classes(registry: &Registry) -> Result<()> {
         ensure(registry, "priorityclasses", "", class)
     });
     try_join_all(made).await.map(drop)
+}
+
+/// Since when the use of tokens in Secrets is noted: without this no controller may take one for unused.
+async fn token_tracking(registry: &Registry) -> Result<()> {
+    if registry.config.service_account_key.is_none() {
+        return Ok(());
+    }
+    let since = registry.config.clock.now().strftime("%Y-%m-%d").to_string();
+    let metadata = json!({"name": "kube-apiserver-legacy-service-account-token-tracking"});
+    ensure(registry, "configmaps", "kube-system", json!({"metadata": metadata, "data": {"since": since}}))
+        .await
 }
 
 async fn services(registry: &Registry) -> Result<()> {
@@ -197,13 +209,13 @@ pub(crate) async fn settle(
             }
             let change = |live: &Live| Ok(make(&live.object).into());
             let written = registry.change(subject, Part::Whole, &options, change).await?;
-            return Ok(written.object);
+            return Ok(written.object());
         }
         let body = Decoded { value: make(&Value::Null), duplicates: Vec::new() };
         match registry.create(subject, body, &options).await {
             // Another server begins, too.
             Err(Error::AlreadyExists(_)) => {}
-            created => return created.map(|written| written.object),
+            created => return created.map(|written| written.object()),
         }
     }
     Err(Error::modified(subject.target()))

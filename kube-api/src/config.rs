@@ -55,6 +55,9 @@ pub struct Config {
     pub gzip_from_bytes: usize,
     /// Which of a node's addresses leads to its agent, the first that it has. Default: `InternalIP`, `Hostname`, `ExternalIP`.
     pub node_address_types: Vec<String>,
+    /// Whether webhooks and aggregated servers are dialled at an endpoint of their Service instead of its address, for a machine without a
+    /// proxy for Services. Default: no.
+    pub dial_endpoints: bool,
     /// Whether objects can be had and sent as CBOR, too, which is an alpha feature of Kubernetes (`CBORServingAndStorage`). Default: no.
     pub cbor: bool,
     /// The clock that timestamps come from. Default: the system's.
@@ -87,6 +90,7 @@ impl Default for Config {
             event_ttl: Duration::from_secs(3600),
             gzip_from_bytes: 128 * 1024,
             node_address_types: ["InternalIP", "Hostname", "ExternalIP"].map(str::to_owned).into(),
+            dial_endpoints: false,
             cbor: false,
             clock: Clock::system(),
             seed: None,

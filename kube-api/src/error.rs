@@ -247,7 +247,7 @@ impl From<kube_store::Error> for Error {
 
 impl Error {
     pub(crate) fn too_large_version(requested: i64, current: i64) -> Self {
-        let message = format!("Too large resource version: {requested}, current: {current}");
+        let message = format!("Timeout: Too large resource version: {requested}, current: {current}");
         Self::Timeout { message, retry_after: 1, too_large_version: true }
     }
 }

@@ -26,7 +26,8 @@
 //! - APIs that others answer for: a service in this process ([`Builder::aggregated`]), or a server behind a
 //!   Service that an `APIService` names ([`Builder::proxy_client`]).
 //! - Objects, lists and errors as JSON, YAML and Kubernetes' protobuf, whichever the client asks for; bodies in
-//!   all three. Watches have no YAML. Custom resources have no protobuf, as upstream; only their metadata and
+//!   all three. Watches have no YAML, and also come over WebSockets.
+//!   Custom resources have no protobuf, as upstream; only their metadata and
 //!   what is wrong has. [`Config::cbor`] adds CBOR.
 //! - Rights: without a choice only the cluster's own parts and administrators have any, see
 //!   [`auth::SystemAuthorizer`]. [`Builder::authorization`] turns on what a stock server has: roles and
@@ -39,24 +40,25 @@
 //! - Who is answered first when there is much to do: flow schemas and priority levels, once
 //!   [`Builder::priority_and_fairness`] turns them on.
 //! - Several servers over one store, each of which the Service `kubernetes` leads to: [`EndpointReconciler`].
+//! - Addresses for Services, of one IP family or both ([`Config::secondary_service_cidr`]), and ports of nodes. The
+//!   store says who has which, so no two servers give out the same.
 //! - What writes have to keep to: quotas, limit ranges, the pod security standards, webhooks and admission
-//!   policies, and steps of a program's own ([`Builder::admission`]).
+//!   policies ([`admission::AdmissionConfig`]), and steps of a program's own ([`Builder::admission`],
+//!   [`Builder::admission_before`]).
 //!
 //! # Limits
 //! - Requests in flight, bodies, patches and what waits for a slow client are bounded: see [`Config`] for the
 //!   server and [`serve::ServeConfig`] for connections. Lists are put together while they are read, so that a
 //!   client that does not read costs little.
-//! - Aggregated servers are reached at the cluster address of their Service, so that the machine needs a proxy
-//!   for Services.
+//! - Webhooks and aggregated servers are reached at the cluster address of their Service, so that the machine
+//!   needs a proxy for Services, or [`Config::dial_endpoints`].
 //! - Of kinds that are not stable there are `MutatingAdmissionPolicy` with its binding (`v1beta1`) and
-//!   `Workload` (`v1alpha1`) alone.
-//! - Which ports of nodes services have is kept in memory, so that two servers over one store may give one of
-//!   them to two services. Addresses have an `IPAddress` each, and no two services ever get the same.
-//! - Quotas count what pods ask for now, also while a node has yet to take back what a resized pod had before.
-//! - The mode `audit` of the pod security standards adds nothing to an audit log.
-//! - Webhooks and admission policies are told the kind of a write's options, not what the options say. Policies
-//!   that apply a configuration merge lists and maps as a strategic merge patch does, and may replace atomic
-//!   ones.
+//!   `Workload` (`v1alpha1`), which are on, and `StorageVersionMigration` (`v1beta1`), which is off:
+//!   [`kinds::Kinds::configured`]. There are no feature gates: fields that a stock server drops while their gate is off
+//!   are kept.
+//! - Where a hundred or more watchers want the same changes, those that follow each other closely are sent together,
+//!   up to 20 µs for each watcher later, and 200 ms at most.
+//! - Servers have no Lease that names them, and tables are `meta.k8s.io/v1` alone; a `Scale` has none.
 //! - Protobuf bodies have to name their kind.
 //!
 //! # Where a stock server answers otherwise
@@ -64,6 +66,13 @@
 //!   the traffic of others. Upstream has a plugin against that, which is off.
 //! - A session through `nodes/proxy` takes the right to `create`, whatever the method of its handshake: it leads into every pod there.
 //! - Names that no address can have, with control characters or of more than 253, are refused for every kind.
+//! - Without [`Config::service_account_key`] a pod does not wait for the account `default`, so that a test needs no controller.
+//! - A client's mistake gets 400 or 422 with its cause also where upstream answers 500 or names none, and errors of decoding leave out
+//!   Go's types. A patch with another object's uid is a conflict.
+//! - `HEAD` works wherever `GET` does. A body may leave out the name and the kind that its address says.
+//! - Items of lists name their kind, since they are the stored bytes. Answers to reviews have no `managedFields`.
+//! - Admission sees a new object with its generated name and its uid, and cannot change them.
+//! - A pod that nothing keeps goes in one write: watchers see no version of it with a `deletionTimestamp` before.
 //! - Unknown fields are named in the order of the alphabet, and not in that of the body.
 //!
 //! # A write's way
@@ -85,9 +94,11 @@
 //!
 //! # Map
 //! - [`ApiServer`] is the service, [`Config`] its settings, [`Error`] what it answers when something is wrong.
-//! - `request` takes addresses and parameters apart; `server` leads each request to its place; `flow` says who
+//! - `request` takes addresses and parameters apart; `server` leads each request to its place, by the steps in
+//!   `server::call`; `flow` says who
 //!   is next when there are too many; `registry` is the one generic path of all verbs and kinds over the store;
 //!   `cache` is the watch cache, and `encode` writes answers in the format that the client reads.
+//! - `level` names the minor version of Kubernetes, whose tables are a folder of `schemas/`.
 //! - `catalog` is what is served at the moment, and [`kinds`] the table of built-in kinds; `custom` makes kinds
 //!   of definitions, [`convert`] is how versions are rewritten that only a webhook knows, and `rules` has what
 //!   definitions demand in CEL; `aggregate` is about APIs that others answer for.
@@ -122,6 +133,7 @@ mod error;
 pub mod field;
 mod flow;
 pub mod kinds;
+mod level;
 mod metrics;
 pub mod node;
 mod object;

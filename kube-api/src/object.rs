@@ -217,14 +217,25 @@ pub(crate) fn meta_list<'v>(object: &'v Value, key: &str) -> Vec<&'v str> {
     list.into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
+/// As [`Value::pointer`], which allocates twice for each step.
+pub(crate) fn at<'v>(object: &'v Value, pointer: &str) -> Option<&'v Value> {
+    match pointer.strip_prefix('/').filter(|steps| !steps.contains('~')) {
+        Some(steps) => steps.split('/').try_fold(object, |value, step| match value {
+            Value::Array(items) => items.get(step.parse::<usize>().ok()?),
+            _ => value.get(step),
+        }),
+        None => object.pointer(pointer),
+    }
+}
+
 /// The list at a JSON pointer, empty when absent.
 pub(crate) fn list<'v>(object: &'v Value, pointer: &str) -> &'v [Value] {
-    object.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    at(object, pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 /// The text at a JSON pointer, empty when absent.
 pub(crate) fn text<'v>(object: &'v Value, pointer: &str) -> &'v str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+    at(object, pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -57,7 +57,9 @@ impl Error {
             status["reason"] = reason.into();
         }
         let details = self.details();
-        if !details.is_empty() {
+        if !details.is_empty()
+            || matches!(self, Self::UnknownResource | Self::MethodNotAllowed | Self::ForbiddenPath { .. })
+        {
             status["details"] = Value::Object(details);
         }
         status

@@ -13,28 +13,8 @@ const KNOWN: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
 pub(super) struct Gates(BTreeMap<String, bool>);
 
 impl Gates {
-    /// Reads `Name=true` and the like; says on stderr which gates have no effect.
-    #[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
     pub(super) fn parse(list: &[String]) -> Result<Self, Failure> {
-        let mut gates = BTreeMap::new();
-        for item in list.iter().filter(|item| !item.is_empty()) {
-            let (name, value) =
-                item.split_once('=').ok_or_else(|| format!("missing bool value for {item}"))?;
-            let on = match value {
-                "true" | "True" | "TRUE" | "t" | "T" | "1" => true,
-                "false" | "False" | "FALSE" | "f" | "F" | "0" => false,
-                _ => {
-                    let cause = format!("strconv.ParseBool: parsing {value:?}: invalid syntax");
-                    return Err(format!("invalid value of {name}={value}, err: {cause}").into());
-                }
-            };
-            if KNOWN.contains(&name) {
-                gates.insert(name.to_owned(), on);
-            } else {
-                eprintln!("note: the feature gate {name} has no effect");
-            }
-        }
-        Ok(Self(gates))
+        crate::stock_flags::gates(list, &KNOWN).map(Self)
     }
 
     /// The arguments of the plugin that the gates are about, with the gates.

@@ -1,73 +1,17 @@
-//! The order of the steps.
+//! The steps that objects of the cluster describe, and a write's way through all steps.
 
 use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::admin_access::DeviceAdminAccess;
-use super::certificate::{CertificateSubjectRestriction, ConditionTimes};
-use super::claim_resize::ClaimResize;
-use super::default_class;
-use super::external_ips::ServiceExternalIps;
-use super::limit_range::LimitRanger;
-use super::namespace::NamespaceLifecycle;
-use super::node_taint::TaintNodesByCondition;
 use super::phase::Phase;
-use super::pod_defaults::{DefaultTolerationSeconds, Priority};
-use super::pod_security::{PodSecurity, PodSecurityConfig};
 use super::policy::{self, MutatingPolicies, Policies, ValidatingPolicies};
-use super::protection::StorageObjectInUseProtection;
-use super::registration::Expressions;
-use super::requester::CertificateRequester;
-use super::runtime_class::RuntimeClass;
-use super::service_account::ServiceAccount;
-use super::signer::SignerRights;
-use super::topology_labels::PodTopologyLabels;
 use super::webhook::{self, Asking, MutatingWebhooks, ValidatingWebhooks};
 use super::{Admission, CONNECT, Review, action, notes};
 use crate::auth::Authorizer;
-use crate::clock::Clock;
 use crate::error::Result;
 use crate::registry::Registry;
 use crate::view::KindName;
-
-/// The steps that every server has, in upstream's order.
-pub(crate) fn builtin() -> Vec<Arc<dyn Admission>> {
-    vec![
-        Arc::new(NamespaceLifecycle),
-        Arc::new(LimitRanger),
-        Arc::new(ServiceAccount),
-        Arc::new(TaintNodesByCondition),
-        Arc::new(Priority),
-        Arc::new(DefaultTolerationSeconds),
-        Arc::new(default_class::STORAGE),
-        Arc::new(StorageObjectInUseProtection),
-        Arc::new(RuntimeClass),
-        Arc::new(ClaimResize),
-        Arc::new(CertificateSubjectRestriction),
-        Arc::new(default_class::INGRESS),
-        Arc::new(PodTopologyLabels),
-        Arc::new(CertificateRequester),
-        Arc::new(DeviceAdminAccess),
-        Arc::new(Expressions),
-    ]
-}
-
-/// These steps, and before them those that depend on the server's settings and on who may do what.
-pub(crate) fn complete(
-    steps: Vec<Arc<dyn Admission>>,
-    authorizer: &Arc<dyn Authorizer>,
-    standards: PodSecurityConfig,
-    clock: Clock,
-) -> Vec<Arc<dyn Admission>> {
-    let own: [Arc<dyn Admission>; 4] = [
-        Arc::new(PodSecurity(standards)),
-        Arc::new(SignerRights(Arc::clone(authorizer))),
-        Arc::new(ServiceExternalIps(Arc::clone(authorizer))),
-        Arc::new(ConditionTimes(clock)),
-    ];
-    own.into_iter().chain(steps).collect()
-}
 
 /// What describes steps.
 const KINDS: [&[KindName]; 4] =
@@ -111,7 +55,6 @@ pub(crate) async fn start(registry: &mut Registry, authorizer: &Arc<dyn Authoriz
         Arc::new(validating),
     ];
     registry.admission.extend(steps);
-    registry.reviews.begin(&registry.admission);
     Ok(())
 }
 

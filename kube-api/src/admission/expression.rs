@@ -86,18 +86,24 @@ fn namespace() -> Type {
 pub(super) fn request(write: &Write<'_>, matched: &Matched) -> Value {
     let review = write.review;
     let (own, kind) = (review.kind, matched.kind(review.kind));
-    let name =
-        |kind: &crate::kinds::Kind| json!({"group": kind.group, "version": kind.version, "kind": kind.kind});
+    let name = |kind: &crate::kinds::Kind| match kind
+        .subresource(review.subresource)
+        .filter(|part| part.kind != kind.kind)
+    {
+        Some(part) => json!({"group": part.group, "version": part.version, "kind": part.kind}),
+        None => json!({"group": kind.group, "version": kind.version, "kind": kind.kind}),
+    };
     let resource = |kind: &crate::kinds::Kind| json!({"group": kind.group, "version": kind.version, "resource": matching::resource(review, kind)});
     let options = match write.action.0 {
-        "CREATE" => "CreateOptions",
-        "UPDATE" => "UpdateOptions",
-        _ => "DeleteOptions",
+        "CREATE" => Some("CreateOptions"),
+        "UPDATE" => Some("UpdateOptions"),
+        "DELETE" => Some("DeleteOptions"),
+        _ => None,
     };
     let mut request = json!({
         "kind": name(kind), "resource": resource(kind), "requestKind": name(own), "requestResource": resource(own),
         "name": review.name, "operation": write.action.0, "userInfo": user(review.user), "dryRun": review.dry_run,
-        "options": {"kind": options, "apiVersion": "meta.k8s.io/v1"},
+        "options": options.map(|kind| super::notes::options(kind, review.dry_run)),
     });
     for (keys, text) in [
         (&["namespace"][..], write.namespace()),

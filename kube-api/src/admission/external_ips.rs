@@ -12,13 +12,16 @@ use serde_json::Value;
 use super::{Admission, Lookup, Operation, Review};
 use crate::auth::{Authorizer, Question};
 use crate::error::{Error, Result};
+use crate::object::list;
 
 #[derive(Debug)]
 pub(super) struct ServiceExternalIps(pub(super) Arc<dyn Authorizer>);
 
-fn addresses(service: Option<&Value>) -> &[Value] {
-    let found = service.and_then(|service| service.pointer("/spec/externalIPs"));
-    found.and_then(Value::as_array).map_or(&[][..], Vec::as_slice)
+/// What to tell somebody who adds an address.
+pub(super) fn refusal(new: &Value, old: &Value) -> Option<String> {
+    let [new, known] = [new, old].map(|service| list(service, "/spec/externalIPs"));
+    let adds = new.iter().any(|address| !known.contains(address));
+    adds.then(|| "Use of external IPs is denied by admission control".to_owned())
 }
 
 #[async_trait]
@@ -34,15 +37,14 @@ impl Admission for ServiceExternalIps {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let known = addresses(old);
-        if addresses(object).iter().all(|address| known.contains(address)) {
+        let Some(detail) = refusal(object.unwrap_or_default(), old.unwrap_or_default()) else {
             return Ok(());
-        }
+        };
         let status = ["", "services", "status"];
         let question = Question::of_resource(review.user, "update", status, review.namespace, review.name);
         if self.0.judge(&question).await.is_allowed() {
             return Ok(());
         }
-        Err(Error::forbidden(review.target(), "Use of external IPs is denied by admission control"))
+        Err(Error::forbidden(review.target(), detail))
     }
 }

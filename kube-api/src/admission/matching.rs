@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{Lookup, Review, namespace};
-use crate::convert;
+pub(super) use super::matched::Matched;
+use super::{Lookup, Review, namespace, notes};
 use crate::error::{Error, Result, Target};
 use crate::kinds::Kind;
 use crate::selector::LabelSelector;
@@ -23,10 +23,6 @@ pub(super) struct Write<'w> {
     pub(super) old: Option<&'w Value>,
     pub(super) lookup: &'w dyn Lookup,
 }
-
-/// The kind as which a write matches, if that is not its own: another version of it.
-#[derive(Debug, Clone)]
-pub(super) struct Matched(pub(super) Option<Arc<Kind>>);
 
 /// The condition of a webhook, a policy or a binding.
 #[derive(Debug)]
@@ -186,7 +182,7 @@ impl Matching {
     pub(super) async fn matches(&self, write: &Write<'_>, open: bool) -> Result<Option<Matched>> {
         let everything = open && self.rules.is_empty();
         // Most writes are of a status, which few ask about: other versions need not be looked for.
-        if !everything && !self.rules.iter().any(|rule| rule.is_about(write)) {
+        if (!everything && !self.rules.iter().any(|rule| rule.is_about(write))) || notes::is_decided() {
             return Ok(None);
         }
         let versions = if self.equivalent { write.versions() } else { Vec::new() };
@@ -205,30 +201,5 @@ impl Matching {
         }
         let labels = write.namespace_labels().await?;
         Ok(namespaces.matches_object(&labels).then_some(matched))
-    }
-}
-
-impl Matched {
-    /// The kind that rules matched.
-    pub(super) fn kind<'k>(&'k self, own: &'k Kind) -> &'k Kind {
-        self.0.as_deref().unwrap_or(own)
-    }
-
-    /// An object of a write in that version; nothing stays nothing.
-    pub(super) async fn convert(&self, write: &Write<'_>, object: Option<&Value>) -> Result<Value> {
-        match (&self.0, object.cloned()) {
-            (Some(other), Some(object)) => {
-                convert::between(write.review.kind, other, object, write.lookup).await
-            }
-            (_, object) => Ok(object.unwrap_or_default()),
-        }
-    }
-
-    /// An object of that version in the write's own.
-    pub(super) async fn restore(&self, write: &Write<'_>, object: Value) -> Result<Value> {
-        match &self.0 {
-            Some(other) => convert::between(other, write.review.kind, object, write.lookup).await,
-            None => Ok(object),
-        }
     }
 }

@@ -8,21 +8,26 @@ mod admin_access;
 mod certificate;
 mod chain;
 mod claim_resize;
+mod config;
 mod counts;
 mod default_class;
 mod expression;
 mod external_ips;
 mod limit_range;
+mod lineup;
+mod matched;
 mod matching;
 mod mountable;
 mod namespace;
 mod node_restriction;
 mod node_taint;
 pub(crate) mod notes;
+mod optional;
 mod phase;
 mod pod_defaults;
 mod pod_security;
 mod policy;
+mod priority;
 mod protection;
 pub(crate) mod quota;
 mod registration;
@@ -45,11 +50,11 @@ use crate::error::{Result, Target};
 use crate::kinds::{Kind, Kinds};
 use crate::object::labels;
 use crate::registry::Subject;
-use crate::schema::FieldValidation;
 
-pub(crate) use chain::{builtin, complete, start};
+pub use config::AdmissionConfig;
 pub(crate) use counts::Counts;
 pub(crate) use kube_api_values::totals;
+pub(crate) use lineup::Lineup;
 pub(crate) use namespace::stays;
 pub(crate) use node_restriction::NodeRestriction;
 pub use notes::AuditAnnotations;
@@ -76,15 +81,6 @@ fn action(operation: Operation) -> matching::Action {
     })
 }
 const CONNECT: matching::Action = matching::Action("CONNECT");
-
-/// An object that came from outside in the shape of its kind, with defaults.
-fn reshaped(kind: &Kind, mut object: Value) -> Result<Value, String> {
-    let checked = kind.schema.check(&mut object, &[], FieldValidation::Ignore);
-    checked.map_err(|error| error.for_kind(&kind.kind, &kind.version))?;
-    kind.strategy.prune(&mut object);
-    kind.default(&mut object);
-    Ok(object)
-}
 
 /// A write under review.
 #[derive(Debug)]
@@ -155,6 +151,11 @@ pub trait Lookup: Send + Sync {
         Ok(found.map(|object| labels(&object)))
     }
 
+    /// See [`crate::Config::dial_endpoints`].
+    fn dials_endpoints(&self) -> bool {
+        false
+    }
+
     /// Five random letters.
     fn suffix(&self) -> String;
 
@@ -172,7 +173,7 @@ pub trait Lookup: Send + Sync {
 /// One step. By default it handles every write and does nothing.
 #[async_trait]
 pub trait Admission: Send + Sync + Debug + 'static {
-    /// What metrics call the step. Default: the name of its type.
+    /// What metrics and [`crate::Builder::admission_before`] call the step. Default: the name of its type.
     fn name(&self) -> &str {
         let name = std::any::type_name::<Self>();
         let name = name.split('<').next().unwrap_or(name);

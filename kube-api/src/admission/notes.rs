@@ -8,7 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// Texts of one request that are kept, and bytes of all of them: what is more is left out.
 const MAX_TEXTS: usize = 256;
@@ -29,6 +29,9 @@ pub(crate) struct Notes {
     pub(crate) annotations: AuditAnnotations,
     bytes: usize,
     round: Round,
+    is_decided: bool,
+    /// What the options of the request say.
+    options: Map<String, Value>,
 }
 
 /// What steps that may run again know of one write.
@@ -74,7 +77,7 @@ fn with<T: Default>(change: impl FnOnce(&mut Notes) -> T) -> T {
 /// Warns whoever sent the request.
 pub(crate) fn warn(text: String) {
     with(|notes| {
-        if notes.has_room(notes.warnings.len(), text.len()) {
+        if !notes.warnings.contains(&text) && notes.has_room(notes.warnings.len(), text.len()) {
             notes.warnings.push(text);
         }
     });
@@ -87,6 +90,31 @@ pub(crate) fn annotate(key: String, value: String) {
             notes.annotations.0.insert(key, value);
         }
     });
+}
+
+/// Keeps what the options of the request say, for webhooks and policies.
+pub(crate) fn keep_options(options: impl IntoIterator<Item = (&'static str, Option<Value>)>) {
+    let said = options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
+    with(|notes| notes.options.extend(said));
+}
+
+/// The options of the request as an object of this kind.
+pub(super) fn options(kind: &str, is_dry: bool) -> Value {
+    let mut options = Value::Object(with(|notes| notes.options.clone()));
+    (options["kind"], options["apiVersion"]) = (kind.into(), "meta.k8s.io/v1".into());
+    if is_dry {
+        options["dryRun"] = ["All"].into();
+    }
+    options
+}
+
+/// Webhooks and policies have had their say about the request: the writes that carry it out are not shown to them.
+pub(crate) fn decide() {
+    with(|notes| notes.is_decided = true);
+}
+
+pub(super) fn is_decided() -> bool {
+    with(|notes| notes.is_decided)
 }
 
 /// Looks at the rounds of the present write.

@@ -7,13 +7,17 @@ use serde_json::{Value, json};
 
 use super::{Admission, Lookup, Operation, Review, mountable};
 use crate::error::{Error, Result};
-use crate::object::text;
+use crate::object::{list, text};
 
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const VOLUME: &str = "kube-api-access-";
 const MIRROR: &str = "/metadata/annotations/kubernetes.io~1config.mirror";
 
 #[derive(Debug)]
-pub(super) struct ServiceAccount;
+pub(super) struct ServiceAccount {
+    /// A server that issues no tokens, as one in a test, does not wait for the controller that makes the account `default`.
+    pub(super) has_tokens: bool,
+}
 
 #[async_trait]
 impl Admission for ServiceAccount {
@@ -36,7 +40,7 @@ impl Admission for ServiceAccount {
         }
         let given = text(object, "/spec/serviceAccountName");
         let name = if given.is_empty() { "default" } else { given }.to_owned();
-        let account = account(review, &name, lookup).await?;
+        let account = self.account(review, &name, lookup).await?;
         let Some(spec) = object.get_mut("spec").filter(|s| s.is_object()) else { return Ok(()) };
         spec["serviceAccountName"] = name.as_str().into();
         spec["serviceAccount"] = name.as_str().into();
@@ -46,7 +50,9 @@ impl Admission for ServiceAccount {
         }
         let wants = |object: &Value| object.get("automountServiceAccountToken").and_then(Value::as_bool);
         if wants(spec).or(wants(&account)).unwrap_or(true) {
-            mount_token(spec, &format!("kube-api-access-{}", lookup.suffix()));
+            let mut names = list(spec, "/volumes").iter().map(|volume| text(volume, "/name"));
+            let known = names.find(|name| name.starts_with(VOLUME)).map(str::to_owned);
+            mount_token(spec, &known.unwrap_or_else(|| format!("{VOLUME}{}", lookup.suffix())));
         }
         Ok(())
     }
@@ -61,7 +67,7 @@ impl Admission for ServiceAccount {
     ) -> Result<()> {
         let own = |pod: &&Value| pod.pointer(MIRROR).is_none() && mountable::uses_secrets(pod);
         let Some(pod) = object.filter(own) else { return Ok(()) };
-        let account = account(review, text(pod, "/spec/serviceAccountName"), lookup).await?;
+        let account = self.account(review, text(pod, "/spec/serviceAccountName"), lookup).await?;
         let refusal = mountable::refusal(&account, pod, debugs(review));
         refusal.map_or(Ok(()), |detail| Err(Error::forbidden(review.target(), detail)))
     }
@@ -73,14 +79,22 @@ fn debugs(review: &Review<'_>) -> bool {
     is_pod && review.operation == Operation::Update && review.subresource == "ephemeralcontainers"
 }
 
-async fn account(review: &Review<'_>, name: &str, lookup: &dyn Lookup) -> Result<Arc<Value>> {
-    let found = lookup.get("", "serviceaccounts", review.namespace, name).await?;
-    found.ok_or_else(|| {
+impl ServiceAccount {
+    async fn account(&self, review: &Review<'_>, name: &str, lookup: &dyn Lookup) -> Result<Arc<Value>> {
         let namespace = review.namespace;
-        let detail =
-            format!("error looking up service account {namespace}/{name}: serviceaccount {name:?} not found");
-        Error::forbidden(review.target(), detail)
-    })
+        match lookup.get("", "serviceaccounts", namespace, name).await? {
+            Some(account) => Ok(account),
+            None if name == "default" && !self.has_tokens => {
+                Ok(Arc::new(json!({"automountServiceAccountToken": false})))
+            }
+            None => Err(Error::forbidden(
+                review.target(),
+                format!(
+                    "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
+                ),
+            )),
+        }
+    }
 }
 
 /// What a node runs by itself must not reach for anything in the cluster.
@@ -120,7 +134,9 @@ fn mount_token(spec: &mut Value, volume: &str) {
         }
     }
     let Some(map) = spec.as_object_mut().filter(|_| used) else { return };
-    if let Some(volumes) = map.entry("volumes").or_insert_with(|| json!([])).as_array_mut() {
+    if let Some(volumes) = map.entry("volumes").or_insert_with(|| json!([])).as_array_mut()
+        && !volumes.iter().any(|known| known["name"] == volume)
+    {
         volumes.push(json!({"name": volume, "projected": {"defaultMode": 420, "sources": [
             {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
             {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},

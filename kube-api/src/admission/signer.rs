@@ -12,8 +12,22 @@ use crate::object::text;
 
 const GROUP: &str = "certificates.k8s.io";
 
+/// The plugin for one verb.
 #[derive(Debug)]
-pub(super) struct SignerRights(pub(super) Arc<dyn Authorizer>);
+struct SignerRights {
+    name: &'static str,
+    verb: &'static str,
+    authorizer: Arc<dyn Authorizer>,
+}
+
+pub(super) fn steps(authorizer: &Arc<dyn Authorizer>) -> [Arc<dyn Admission>; 3] {
+    [
+        ("CertificateApproval", "approve"),
+        ("CertificateSigning", "sign"),
+        ("ClusterTrustBundleAttest", "attest"),
+    ]
+    .map(|(name, verb)| Arc::new(SignerRights { name, verb, authorizer: Arc::clone(authorizer) }) as _)
+}
 
 /// What a write does for a signer: the verb, and what it is called in refusals.
 fn act(review: &Review<'_>) -> Option<(&'static str, &'static str)> {
@@ -32,8 +46,12 @@ fn act(review: &Review<'_>) -> Option<(&'static str, &'static str)> {
 
 #[async_trait]
 impl Admission for SignerRights {
+    fn name(&self) -> &str {
+        self.name
+    }
+
     fn handles(&self, review: &Review<'_>) -> bool {
-        act(review).is_some()
+        act(review).is_some_and(|(verb, _)| verb == self.verb)
     }
 
     async fn validate(
@@ -67,7 +85,7 @@ impl SignerRights {
         let domain = signer.split('/').next().unwrap_or_default();
         for name in [signer.to_owned(), format!("{domain}/*")] {
             let question = Question::of_resource(user, verb, [GROUP, "signers", ""], "", &name);
-            if self.0.judge(&question).await.is_allowed() {
+            if self.authorizer.judge(&question).await.is_allowed() {
                 return true;
             }
         }

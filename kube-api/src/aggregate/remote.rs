@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::tls;
 use crate::node::{NodeAddress, NodeBody, NodeConnector, NodeError, carry, reachable};
 use crate::object::text;
-use crate::outbound::resolve;
+use crate::outbound::locate;
 use crate::pki::Identity;
 use crate::registry::Registry;
 
@@ -152,11 +152,8 @@ impl Remote {
     async fn dial(&self, place: &NodeAddress) -> Result<Connection, String> {
         let Reference { namespace, name, port } = &self.reference;
         let registry = self.way.registry.upgrade().ok_or("the server is going")?;
-        let service = registry.lookup("", "services", namespace, name).await;
+        let (host, port) = locate(&*registry, namespace, name, *port).await?;
         drop(registry);
-        let service = service.map_err(|error| error.to_string())?;
-        let service = service.ok_or_else(|| format!("service {name:?} not found"))?;
-        let (host, port) = resolve(&service, name, *port)?;
         let connector = &*self.way.connector;
         let address = SocketAddr::new(reachable(connector, &host).await?, port);
         let stream = connector.dial(address, false).await;

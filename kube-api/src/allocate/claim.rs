@@ -32,6 +32,7 @@ impl Registry {
     ) -> Result<Claim<'c>> {
         let mut claim = Claim { registry: self, subject, is_dry, taken: BTreeSet::new() };
         if subject.kind.strategy.lifecycle().has_addresses
+            && subject.subresource.is_empty()
             && let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object())
             && let Err(error) = Box::pin(claim.fill(spec, old)).await
         {
@@ -51,8 +52,16 @@ impl Registry {
 }
 
 impl Claim<'_> {
+    /// Gives everything back unless the write happened.
+    pub(crate) async fn unless<T>(self, written: Result<Option<T>>) -> Result<Option<T>> {
+        if !matches!(written, Ok(Some(_))) {
+            self.undo().await;
+        }
+        written
+    }
+
     /// Gives back what the stored service does not have. What fails now is made up for by whoever names the share later, or by a start.
-    pub(crate) async fn undo(&self) {
+    async fn undo(&self) {
         for share in self.taken.iter().filter(|_| !self.is_dry) {
             if let Err(error) = Box::pin(self.give_back(*share)).await {
                 tracing::warn!(share = share.name(), %error, "an address or port could not be given back");

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use jiff::Timestamp;
-use kube_store::{KeyValue, PutRequest, Revision, StoreExt, Swap};
+use kube_store::{KeyValue, PutRequest, RangeContent, RangeRequest, Revision, StoreExt, Swap};
 use serde_json::{Value, json};
 
 use super::ranges::{RANGE_KINDS, usable_ranges};
@@ -83,7 +83,7 @@ impl Registry {
 
     /// The keys of all records of ports.
     pub(super) async fn port_keys(&self) -> Result<BTreeSet<Bytes>> {
-        let request = kube_store::RangeRequest { keys_only: true, ..kube_store::RangeRequest::prefix(PORTS) };
+        let request = RangeRequest { content: RangeContent::KeysOnly, ..RangeRequest::prefix(PORTS) };
         Ok(self.store.range(request).await?.kvs.into_iter().map(|found| found.key).collect())
     }
 

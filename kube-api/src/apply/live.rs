@@ -44,7 +44,7 @@ impl Live {
 }
 
 /// An object with its `managedFields`.
-pub(crate) fn with_owners(mut object: Value, owners: &str) -> Value {
+fn with_owners(mut object: Value, owners: &str) -> Value {
     if !owners.is_empty()
         && let Ok(owners) = serde_json::from_str::<Value>(owners)
     {
@@ -59,9 +59,13 @@ fn take(object: &mut Value) -> Option<Value> {
 
 /// Takes what a client says about owners out of an object: all of it or, in the words of the documentation, an entry without content
 /// says that there shall be none. What is malformed stays, for whoever looks at the types of an object; what nobody understands says
-/// nothing.
-pub(crate) fn take_given(object: &mut Value) -> Option<Owners> {
+/// nothing, and neither does what is `known`, which most clients send back as they got it.
+pub(crate) fn take_given(object: &mut Value, known: &str) -> Option<Owners> {
     let given = object.get("metadata")?.get("managedFields")?;
+    if serde_json::to_string(given).is_ok_and(|given| given == known) {
+        take(object);
+        return None;
+    }
     let entries = given.as_array()?;
     let is_reset = entries.iter().all(|entry| entry.as_object().is_some_and(serde_json::Map::is_empty));
     let owners = if is_reset && entries.len() <= 1 { Some(Owners::default()) } else { Owners::given(given) };

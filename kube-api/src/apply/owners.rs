@@ -142,7 +142,8 @@ impl Entry {
     fn mentions(&self, fields: &Fields) -> bool {
         // Other names may be written in several ways.
         let is_plain = |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.:/".contains(&b));
-        fields.parts().any(|(element, _)| !is_plain(element) || self.fields.get().contains(element))
+        let is_named = |element: &str| !is_plain(element) || self.fields.get().contains(element);
+        fields.parts().any(|(element, part)| is_named(element) && (part.is_member || self.mentions(part)))
     }
 
     /// Takes fields away; whether any are left.

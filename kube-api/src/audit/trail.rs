@@ -1,5 +1,6 @@
 //! The events of one request.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -73,9 +74,9 @@ impl Auditing {
         user: Result<&User, &Error>,
     ) -> Result<Trail> {
         let sender = user.ok().cloned().unwrap_or_default();
-        let method = parts.method.as_str().to_ascii_lowercase();
-        let plain = || Question::of_path(&sender, &method, parts.uri.path()).attributes.info;
-        let info = info.cloned().unwrap_or_else(plain);
+        let method = || parts.method.as_str().to_ascii_lowercase();
+        let plain = || Cow::Owned(Question::of_path(&sender, &method(), parts.uri.path()).attributes.info);
+        let info = info.map_or_else(plain, Cow::Borrowed);
         let scope = self.policy.scope(&sender, &info);
         self.metrics.level(scope.level);
         if scope.level == Level::None {
@@ -120,7 +121,10 @@ impl Open {
         let limit = if whole { MAX_OBJECT } else { MAX_STATUS };
         let (body, seen) = if whole || ended { body.seen(limit) } else { (body, None) };
         let is_cut = whole && seen.is_none() && http_body::Body::size_hint(&body).upper().is_some();
-        let object = match seen {
+        // What begins so is an object from the store.
+        let object = match seen
+            .filter(|seen| whole || !parts.status.is_success() || !seen.starts_with(b"{\"kind\":"))
+        {
             Some(seen) => object::decoded(&parts.headers, &seen).await,
             None => None,
         };

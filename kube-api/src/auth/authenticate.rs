@@ -13,7 +13,7 @@ use super::{Anonymous, Authentication, AuthenticationFile, RequestHeaders, Token
 use crate::admission::AuditAnnotations;
 use crate::error::{Error, Result};
 use crate::registry::Registry;
-use crate::serve::{ClientCertificate, FrontProxy};
+use crate::serve::{ClientCertificate, Credential, FrontProxy};
 
 /// A user that the caller in this process vouches for. It travels in the request's extensions, which nothing on the wire
 /// can set.
@@ -59,10 +59,16 @@ impl Authenticator {
             return self.headers.user(&proxy.common_name, &parts.headers).ok_or(Error::Unauthorized);
         }
         if let Some(certificate) = parts.extensions.get::<ClientCertificate>() {
-            return Ok(User::new(certificate.common_name.clone(), certificate.organizations.iter().cloned()));
+            let mut user =
+                User::new(certificate.common_name.clone(), certificate.organizations.iter().cloned());
+            if let Some(Credential { id, .. }) = parts.extensions.get() {
+                user.extra
+                    .insert("authentication.kubernetes.io/credential-id".to_owned(), vec![id.to_string()]);
+            }
+            return Ok(user);
         }
         let Some(token) = bearer(&parts.headers) else { return self.anonymous(parts.uri.path()) };
-        let accepted = self.token(&token, &[], registry).await?.map_err(|reason| {
+        let accepted = Box::pin(self.token(&token, &[], registry)).await?.map_err(|reason| {
             tracing::debug!(%reason, "a bearer token was refused");
             Error::Unauthorized
         })?;

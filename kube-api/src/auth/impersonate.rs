@@ -69,7 +69,7 @@ impl Wanted {
             headers.remove(name);
         }
         if wanted.user.is_empty() {
-            return Err(Error::internal(format!("requested {wanted:?} without impersonating a user")));
+            return Err(Error::internal("requested groups, extras or a uid without impersonating a user"));
         }
         Ok(Some(wanted))
     }

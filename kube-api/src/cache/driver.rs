@@ -139,8 +139,12 @@ impl Cache {
 
     /// The bytes of an object as clients read them, and which revision of it that is.
     pub(crate) fn newest(&self, key: &[u8]) -> Option<(Revision, Bytes)> {
-        let entry = self.0.state.lock().get(key).cloned()?;
-        Some((entry.revision, entry.bytes()))
+        self.0.state.lock().newest(key).map(|entry| (entry.revision, entry.bytes()))
+    }
+
+    /// `false` if it is known that nothing lies below a prefix.
+    pub(crate) fn may_have(&self, prefix: &[u8]) -> bool {
+        self.0.state.lock().may_have(prefix)
     }
 
     /// Takes a write of this server into account before the store's watch brings it.
@@ -329,8 +333,9 @@ impl Shared {
         self.announce(revision);
     }
 
+    /// The key is copied, since it may be a part of the store's whole answer.
     fn entry(&self, key: Bytes, stored: &[u8], revision: Revision, kind: ChangeKind) -> Option<Entry> {
-        let entry = Entry::new(&self.kind, key.clone(), stored, revision, kind);
+        let entry = Entry::new(&self.kind, Bytes::copy_from_slice(&key), stored, revision, kind);
         entry.inspect_err(|error| tracing::error!(?key, %error, "a stored object cannot be read")).ok()
     }
 }

@@ -9,10 +9,10 @@ use kube_store::Revision;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
-use super::pick::pick;
+use super::selectable::Selectable;
 use crate::encode::Lengths;
 use crate::error::{Error, Result};
-use crate::kinds::{Kind, SelectableField};
+use crate::kinds::Kind;
 use crate::object;
 use crate::selector::{FieldSelector, LabelSelector};
 
@@ -44,18 +44,6 @@ impl ChangeKind {
 
 const SUFFIX: &[u8] = b"}\n";
 
-/// What every kind is indexed by.
-const META: [&str; 3] = ["/metadata/labels", "/metadata/namespace", "/metadata/name"];
-
-/// A value as selectors compare it.
-fn text(value: Value, absent: &str) -> Box<str> {
-    match value {
-        Value::String(text) => text.into(),
-        Value::Null => absent.into(),
-        other => other.to_string().into(),
-    }
-}
-
 /// One version of one object.
 #[derive(Debug)]
 pub(crate) struct Entry {
@@ -65,11 +53,7 @@ pub(crate) struct Entry {
     frame: Bytes,
     object: Range<usize>,
     kind: ChangeKind,
-    labels: Vec<(Box<str>, Box<str>)>,
-    /// Values of the selectable fields, in the order of the kind's row.
-    fields: Vec<Box<str>>,
-    namespace: Box<str>,
-    name: Box<str>,
+    index: Selectable,
     /// The same in other versions, as far as somebody asked for them.
     others: Mutex<Vec<(String, Arc<Self>)>>,
     pub(crate) lengths: Lengths,
@@ -94,29 +78,10 @@ impl Entry {
         let stored = converted.as_deref().unwrap_or(stored);
         let frame = object::splice(stored, revision, change.prefix(), SUFFIX);
         let object = change.prefix().len()..frame.len().saturating_sub(SUFFIX.len());
-        let fields = kind.fields.iter().map(|field| field.pointer.as_ref());
-        let stand_ins = kind.fields.iter().filter_map(SelectableField::stand_in);
-        let pointers: Vec<_> = META.into_iter().chain(fields).chain(stand_ins).collect();
-        let mut picked = pick(stored, &pointers)
-            .map_err(|error| Error::internal(format!("stored object: {error}")))?
-            .into_iter();
-        let labels = picked.next().unwrap_or_default();
-        let labels = labels.as_object().into_iter().flatten();
-        let mut next = |absent| text(picked.next().unwrap_or_default(), absent);
-        let (namespace, name) = (next(""), next(""));
-        let absent = kind.fields.iter().map(|field| field.stand_in().map_or(&*field.absent, |_| ""));
-        let mut fields: Vec<Box<str>> = absent.map(&mut next).collect();
-        for (value, field) in fields.iter_mut().zip(&kind.fields) {
-            let other = field.stand_in().map(|_| next(""));
-            if let Some(other) = other.filter(|_| value.is_empty()) {
-                *value = other;
-            }
-        }
+        let index = Selectable::read(kind, stored)
+            .map_err(|error| Error::internal(format!("stored object: {error}")))?;
         Ok(Self {
-            labels: labels.filter_map(|(k, v)| Some((k.as_str().into(), v.as_str()?.into()))).collect(),
-            namespace,
-            name,
-            fields,
+            index,
             key,
             revision,
             frame,
@@ -160,10 +125,7 @@ impl Entry {
             object: change.prefix().len()..frame.len().saturating_sub(SUFFIX.len()),
             frame,
             kind: change,
-            labels: self.labels.clone(),
-            fields: self.fields.clone(),
-            namespace: self.namespace.clone(),
-            name: self.name.clone(),
+            index: self.index.clone(),
             others: Mutex::default(),
             lengths: Lengths::default(),
         }
@@ -176,7 +138,7 @@ impl Entry {
 
     /// The object's labels, which nobody has to decode.
     pub(super) fn labels(&self) -> Map<String, Value> {
-        self.labels.iter().map(|(key, value)| ((**key).to_owned(), Value::from(&**value))).collect()
+        self.index.labels().map(|(key, value)| (key.to_owned(), value.into())).collect()
     }
 
     /// How many they are.
@@ -195,17 +157,6 @@ impl Entry {
             return self.frame.clone();
         }
         Bytes::from([change.prefix(), &self.bytes(), SUFFIX].concat())
-    }
-
-    fn field(&self, kind: &Kind, name: &str) -> Cow<'_, str> {
-        match name {
-            "metadata.name" => Cow::Borrowed(&self.name),
-            "metadata.namespace" => Cow::Borrowed(&self.namespace),
-            _ => {
-                let at = kind.fields.iter().position(|f| f.name == name);
-                at.and_then(|at| self.fields.get(at)).map_or(Cow::Borrowed(""), |v| Cow::Borrowed(v))
-            }
-        }
     }
 }
 
@@ -232,10 +183,11 @@ pub(crate) struct Filter {
 
 impl Filter {
     pub(crate) fn matches(&self, entry: &Entry) -> bool {
-        let label = |key: &str| entry.labels.iter().find(|(k, _)| **k == *key).map(|(_, v)| &**v);
+        let label = |key: &str| entry.index.labels().find(|(k, _)| *k == key).map(|(_, v)| v);
         entry.key.starts_with(&self.prefix)
             && (self.labels.is_empty() || self.labels.matches(label))
-            && (self.fields.is_empty() || self.fields.matches(|name| entry.field(&self.kind, name)))
+            && (self.fields.is_empty()
+                || self.fields.matches(|name| Cow::Borrowed(entry.index.field(&self.kind, name))))
     }
 
     /// What a change means to somebody who only knows the objects of this filter.

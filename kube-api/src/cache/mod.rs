@@ -15,6 +15,7 @@ mod entry;
 mod own;
 mod pick;
 mod reader;
+mod selectable;
 mod state;
 mod watcher;
 

@@ -80,6 +80,8 @@ impl<'de> Visitor<'de> for Pick<'_, '_> {
         while let Some(wanted) = map.next_key_seed(Key(&self.wanted))? {
             if wanted.is_empty() {
                 map.next_value::<IgnoredAny>()?;
+            } else if let [("", slot)] = wanted[..] {
+                self.put(slot, map.next_value()?);
             } else if wanted.iter().any(|(rest, _)| rest.is_empty()) {
                 let value: Value = map.next_value()?;
                 for (rest, slot) in wanted {

@@ -69,6 +69,8 @@ pub(crate) struct State {
     /// Changes up to this one are forgotten.
     forgotten: Revision,
     listeners: Vec<Listener>,
+    /// How many of them wanted the last change.
+    crowd: Arc<AtomicUsize>,
     ahead: Ahead,
     /// Whether a watch of the store brings what changes.
     is_followed: bool,
@@ -112,6 +114,18 @@ impl State {
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Arc<Entry>> {
         self.objects.get(key)
+    }
+
+    /// The same, unless the store has been lost.
+    pub(super) fn newest(&self, key: &[u8]) -> Option<&Arc<Entry>> {
+        self.get(key).filter(|_| self.is_followed)
+    }
+
+    pub(super) fn may_have(&self, prefix: &[u8]) -> bool {
+        let mut from = self.objects.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
+        self.revision == 0
+            || self.ahead.touches(prefix)
+            || from.next().is_some_and(|(key, _)| key.starts_with(prefix))
     }
 
     /// Takes a write of this server into account, unless it shows already.
@@ -161,12 +175,13 @@ impl State {
         self.bytes = (self.bytes + length).saturating_sub(before.map_or(0, |entry| entry.length()));
         self.revision = change.revision;
         self.counts.changes += 1;
-        let cut = &mut self.counts.cut;
+        let (cut, mut crowd) = (&mut self.counts.cut, 0);
         self.listeners.retain(|l| {
-            let stays = l.offer(&change);
+            let stays = l.offer(&change, &mut crowd);
             *cut += u64::from(!stays && !l.sender.is_closed());
             stays
         });
+        self.crowd.store(crowd, Ordering::Relaxed);
         self.ring_bytes += change.entry.size();
         self.ring.push_back(change);
         while self.ring_bytes > budget && self.ring.len() > 1 {
@@ -250,7 +265,8 @@ impl State {
         self.counts.initial += initial.len() as u64;
         let (sender, receiver) = mpsc::channel(queue.changes);
         let (waiting, budget) = (Arc::new(AtomicUsize::new(0)), queue.bytes);
-        let watcher = Watcher::new(self.revision, initial, receiver, Arc::clone(&waiting));
+        let watcher =
+            Watcher::new(self.revision, initial, receiver, Arc::clone(&waiting), Arc::clone(&self.crowd));
         self.listeners.push(Listener { filter, sender, waiting, budget, bookmarks, after });
         Ok(watcher)
     }
@@ -258,12 +274,13 @@ impl State {
 
 impl Listener {
     /// Hands over a change that it wants; `false` when it is gone or does not keep up.
-    fn offer(&self, change: &Change) -> bool {
+    fn offer(&self, change: &Change, crowd: &mut usize) -> bool {
         if change.revision <= self.after {
             return !self.sender.is_closed();
         }
         match self.filter.deliver(change) {
             Some((kind, entry)) => {
+                *crowd += 1;
                 let fits = self.waiting.fetch_add(entry.size(), Ordering::Relaxed) <= self.budget;
                 fits && self.sender.try_send(Delivery::Change(kind, entry)).is_ok()
             }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use kube_store::Revision;
 use tokio::sync::mpsc::{self, error::TryRecvError};
@@ -27,6 +28,8 @@ pub(crate) struct Watcher {
     receiver: mpsc::Receiver<Delivery>,
     /// Bytes in the queue.
     waiting: Arc<AtomicUsize>,
+    /// How many watchers got the last change.
+    crowd: Arc<AtomicUsize>,
 }
 
 impl Watcher {
@@ -35,8 +38,9 @@ impl Watcher {
         initial: VecDeque<Delivery>,
         receiver: mpsc::Receiver<Delivery>,
         waiting: Arc<AtomicUsize>,
+        crowd: Arc<AtomicUsize>,
     ) -> Self {
-        Self { revision, initial, receiver, waiting }
+        Self { revision, initial, receiver, waiting, crowd }
     }
 
     /// The next of the initial deliveries.
@@ -45,10 +49,17 @@ impl Watcher {
     }
 
     /// What has come already.
-    pub(super) fn waiting(&mut self) -> Result<Delivery, TryRecvError> {
+    pub(crate) fn waiting(&mut self) -> Result<Delivery, TryRecvError> {
         let delivery = self.receiver.try_recv()?;
         self.count(&delivery);
         Ok(delivery)
+    }
+
+    /// How long to let changes gather after some were sent. Each sending is a system call for each watcher, so thousands of them would
+    /// leave writers no time; a few dozen never rest, and nobody does before the first change after a quiet time.
+    pub(crate) fn rest(&self) -> Option<Duration> {
+        let crowd = self.crowd.load(Ordering::Relaxed).min(10_000);
+        (crowd >= 100).then(|| Duration::from_micros(20 * crowd as u64))
     }
 
     fn count(&self, delivery: &Delivery) {

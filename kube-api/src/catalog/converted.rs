@@ -24,7 +24,7 @@ pub(super) struct Converted {
 
 impl Converted {
     pub(super) fn new(store: &Arc<dyn Store>, config: &Config, stop: CancellationToken) -> Self {
-        let services = Arc::new(Services::new(Arc::clone(store)));
+        let services = Arc::new(Services::new(Arc::clone(store), config));
         Self { caches: Mutex::default(), services, config: config.clone(), stop }
     }
 

@@ -13,11 +13,14 @@ use crate::registry::{Stored, keys};
 
 /// What converters may look up: objects of built-in kinds, such as Services, straight from the store.
 #[derive(Debug)]
-pub(crate) struct Services(Arc<dyn Store>);
+pub(crate) struct Services {
+    store: Arc<dyn Store>,
+    dials_endpoints: bool,
+}
 
 impl Services {
-    pub(crate) fn new(store: Arc<dyn Store>) -> Self {
-        Self(store)
+    pub(crate) fn new(store: Arc<dyn Store>, config: &crate::Config) -> Self {
+        Self { store, dials_endpoints: config.dial_endpoints }
     }
 }
 
@@ -39,14 +42,18 @@ impl Lookup for Services {
         name: &str,
     ) -> Result<Option<Arc<Value>>> {
         let Some(kind) = kind(group, plural) else { return Ok(None) };
-        let found = self.0.get(keys::key(kind, namespace, name)).await?;
+        let found = self.store.get(keys::key(kind, namespace, name)).await?;
         found.map(|found| value(kind, found)).transpose()
     }
 
     async fn list(&self, group: &str, plural: &str, namespace: &str) -> Result<Vec<Arc<Value>>> {
         let Some(kind) = kind(group, plural) else { return Ok(Vec::new()) };
-        let found = self.0.list(keys::prefix(kind, namespace)).await?;
+        let found = self.store.list(keys::prefix(kind, namespace)).await?;
         found.kvs.into_iter().map(|found| value(kind, found)).collect()
+    }
+
+    fn dials_endpoints(&self) -> bool {
+        self.dials_endpoints
     }
 
     fn suffix(&self) -> String {

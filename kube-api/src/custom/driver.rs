@@ -36,11 +36,10 @@ pub(crate) struct Progress(watch::Sender<Revision>);
 
 impl Registry {
     /// Waits, for a while, until a definition that was just written is served or refused. Other objects are of no concern.
-    pub(crate) async fn settled(&self, kind: &Kind, object: &Value) {
+    pub(crate) async fn settled(&self, kind: &Kind, revision: Revision) {
         if kind.group != GROUP || kind.plural != PLURAL {
             return;
         }
-        let Ok(revision) = meta(object, "resourceVersion").parse::<Revision>() else { return };
         let mut seen = self.defined.0.subscribe();
         // Who has no patience left gets the answer all the same.
         let _served = tokio::time::timeout(PATIENCE, seen.wait_for(|settled| *settled >= revision)).await;

@@ -90,7 +90,8 @@ impl Strategy for Custom {
     fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let complaints = |object: &Value| {
             let status = object.get("status").zip(self.schema.properties.get("status"));
-            status.map_or_else(Vec::new, |(status, schema)| values::validate(schema, status, "status"))
+            let errors = status.map(|(status, schema)| values::validate(schema, status, "status"));
+            [errors.unwrap_or_default(), self.scale_errors(object)].concat()
         };
         let mut errors = complaints(new);
         if !errors.is_empty() {

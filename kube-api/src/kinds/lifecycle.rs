@@ -25,6 +25,8 @@ pub struct Lifecycle {
     pub is_ending: bool,
     /// The finalizer that an object gets when it is first deleted, for whoever cleans up after it.
     pub cleanup: Option<&'static str>,
+    /// Whether the pods of a deleted object stay, unless the deletion names a propagation policy.
+    pub(crate) orphans: bool,
     /// Whether objects get addresses and ports of nodes, as Services do.
     pub(crate) has_addresses: bool,
 }
@@ -41,6 +43,7 @@ impl Lifecycle {
         strategic_merge: true,
         is_ending: false,
         cleanup: None,
+        orphans: false,
         has_addresses: false,
     };
 }

@@ -19,6 +19,7 @@ mod part;
 mod resize;
 mod rows;
 mod rules;
+mod runtime_config;
 mod strategy;
 mod table;
 mod validate;

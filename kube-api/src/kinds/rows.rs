@@ -62,7 +62,6 @@ const ROWS: &[Row] = &[
     ("authorization.k8s.io/v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews", "", "", "CV", "", ""),
     ("authorization.k8s.io/v1", "SelfSubjectRulesReview", "selfsubjectrulesreviews", "", "", "CV", "", ""),
     ("authorization.k8s.io/v1", "SubjectAccessReview", "subjectaccessreviews", "", "", "CV", "", ""),
-    ("apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions", "crd crds", "api-extensions", "CG", "status", ""),
     ("autoscaling/v2", "HorizontalPodAutoscaler", "horizontalpodautoscalers", "hpa", "all", "", "status", ""),
     ("autoscaling/v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers", "hpa", "all", "", "status", ""),
     ("batch/v1", "CronJob", "cronjobs", "cj", "all", "G", "status", ""),
@@ -90,6 +89,7 @@ const ROWS: &[Row] = &[
     ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "validatingwebhookconfigurations", "", "api-extensions", "CG", "", ""),
     ("admissionregistration.k8s.io/v1beta1", "MutatingAdmissionPolicy", "mutatingadmissionpolicies", "", "api-extensions", "CG", "", ""),
     ("admissionregistration.k8s.io/v1beta1", "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", "", "api-extensions", "CG", "", ""),
+    ("apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions", "crd crds", "api-extensions", "CG", "status", ""),
     ("scheduling.k8s.io/v1", "PriorityClass", "priorityclasses", "pc", "", "CG", "", ""),
     ("scheduling.k8s.io/v1alpha1", "Workload", "workloads", "", "", "G", "", ""),
     ("coordination.k8s.io/v1", "Lease", "leases", "", "", "", "", ""),
@@ -101,6 +101,12 @@ const ROWS: &[Row] = &[
     ("resource.k8s.io/v1", "ResourceSlice", "resourceslices", "", "", "CG", "", "spec.driver spec.nodeName"),
     ("flowcontrol.apiserver.k8s.io/v1", "FlowSchema", "flowschemas", "", "", "CG", "status", ""),
     ("flowcontrol.apiserver.k8s.io/v1", "PriorityLevelConfiguration", "prioritylevelconfigurations", "", "", "CG", "status", ""),
+];
+
+/// Those that are served when somebody asks for them.
+#[rustfmt::skip]
+const OPTIONAL: &[Row] = &[
+    ("storagemigration.k8s.io/v1beta1", "StorageVersionMigration", "storageversionmigrations", "", "", "C", "status", ""),
 ];
 
 /// Subresource, verbs, group/version and kind; `=` is the kind of the parent.
@@ -126,6 +132,10 @@ const VERBS: &str = "create delete deletecollection get list patch update watch"
 /// The kinds of Kubernetes itself, in the order of discovery.
 pub(super) fn builtin() -> Vec<Kind> {
     ROWS.iter().filter_map(kind).collect()
+}
+
+pub(super) fn optional() -> impl Iterator<Item = Kind> {
+    OPTIONAL.iter().filter_map(kind)
 }
 
 fn words(text: &'static str) -> Vec<Text> {

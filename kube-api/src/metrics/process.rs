@@ -33,7 +33,13 @@ impl Collector for Process {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let help = "A metric with a constant '1' value labeled by the version of the API that is served";
         let mut family = encoder.encode_descriptor("kubernetes_build_info", help, None, MetricType::Gauge)?;
-        let labels = [("major", "1"), ("minor", "35"), ("git_version", "v1.35.0"), ("compiler", "rustc")];
+        let minor = crate::level::MINOR.to_string();
+        let labels = [
+            ("major", "1"),
+            ("minor", minor.as_str()),
+            ("git_version", crate::level::VERSION),
+            ("compiler", "rustc"),
+        ];
         ConstGauge::new(1i64).encode(family.encode_family(&labels)?)?;
         if let Some((used, started)) = times() {
             let help = "Total user and system CPU time spent in seconds";

@@ -26,7 +26,7 @@ use crate::kinds::{Kind, Kinds};
 use flavor::Flavor;
 
 /// The Kubernetes version whose schemas are embedded.
-pub const VERSION: &str = "v1.35.0";
+pub const VERSION: &str = crate::level::VERSION;
 
 /// A document and the hash that names its content.
 #[derive(Debug, Clone)]

@@ -8,11 +8,13 @@ mod calls;
 mod client;
 mod kubeconfig;
 mod named;
+mod service;
 mod target;
 mod tls;
 
 pub(crate) use address::refusal;
 pub(crate) use calls::Calls;
 pub(crate) use client::Client;
-pub(crate) use target::{Target, resolve, roots};
+pub(crate) use service::locate;
+pub(crate) use target::{Target, roots};
 pub(crate) use tls::client_config;

@@ -95,9 +95,7 @@ impl Target {
     /// Host and port to dial: those of the Service, if it is one.
     pub(super) async fn place(&self, lookup: &dyn Lookup) -> Result<(String, u16), String> {
         let Some((name, namespace)) = &self.service else { return Ok((self.host.clone(), self.port)) };
-        let service = lookup.get("", "services", namespace, name).await.map_err(|error| error.to_string())?;
-        let service = service.ok_or_else(|| format!("service {name:?} not found"))?;
-        resolve(&service, name, self.port)
+        super::locate(lookup, namespace, name, self.port).await
     }
 }
 

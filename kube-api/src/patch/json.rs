@@ -1,9 +1,10 @@
 //! JSON patch, RFC 6902.
 
-use json_patch::{Patch, PatchOperation};
+use json_patch::PatchOperation;
 use serde_json::Value;
 
 use super::PatchError;
+use super::lenient::{expects_nothing, strict};
 
 /// The most operations one patch may have.
 pub const MAX_OPERATIONS: usize = 10_000;
@@ -29,10 +30,10 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
     if operations.len() > MAX_OPERATIONS {
         return Err(PatchError::TooMany { max: MAX_OPERATIONS, got: operations.len() });
     }
-    let patch: Patch = serde_json::from_value(Value::Array(operations))
-        .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;
     let (mut result, mut work) = (target.clone(), Work::default());
-    for operation in &patch.0 {
+    for operation in operations {
+        let operation: &PatchOperation = &serde_json::from_value(strict(&result, operation))
+            .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;
         work.add(&result, operation)?;
         if expects_nothing(&result, operation) {
             continue;
@@ -49,14 +50,6 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
         None => return Err(too_deep()),
     }
     Ok(())
-}
-
-/// Whether it tests for `null` a field that is missing, which passes upstream: so operators see to it that an object has no finalizers yet.
-fn expects_nothing(document: &Value, operation: &PatchOperation) -> bool {
-    let PatchOperation::Test(test) = operation else { return false };
-    let path = test.path.as_str();
-    let parent = path.rsplit_once('/').and_then(|(parent, _)| document.pointer(parent));
-    test.value.is_null() && parent.is_some_and(Value::is_object) && document.pointer(path).is_none()
 }
 
 fn refused(why: impl std::fmt::Display) -> PatchError {

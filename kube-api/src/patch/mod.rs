@@ -3,6 +3,7 @@
 //! All of them change a value in memory; decoding, defaulting and validation of the result are the caller's.
 
 mod json;
+mod lenient;
 mod merge;
 mod strategic;
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{LazyLock, OnceLock};
 
-const TEXT: &str = include_str!("../../schemas/protobuf.txt");
+const TEXT: &str = crate::level::PROTOBUF;
 /// The package of what every group has.
 const META: &str = "meta.v1";
 

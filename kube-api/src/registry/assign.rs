@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::commit::Decided;
 use super::update::ATTEMPTS;
 use super::{Registry, Subject};
 use crate::apply::Live;
@@ -47,7 +48,14 @@ impl Registry {
                 return Err(Error::Conflict { target, detail });
             }
             assignment.write(&mut pod, &now);
-            if self.replace(subject, options, &stored, None, (&pod, &owners)).await?.is_some() {
+            let decided = Decided {
+                stored: Some(&stored),
+                old: None,
+                new: pod,
+                owners: &owners,
+                is_dry: options.dry_run,
+            };
+            if self.commit(subject, decided).await?.is_some() {
                 return Ok(());
             }
         }

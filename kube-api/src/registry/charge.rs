@@ -13,11 +13,9 @@ use tokio::sync::Mutex;
 use super::{Registry, Stored, Subject, keys, stored_bytes};
 use crate::admission::quota::{Change, charge, count, is_counted, uncounted};
 use crate::admission::stays;
-use crate::cache::Filter;
 use crate::error::{Error, Result, Target};
 use crate::kinds::Kind;
 use crate::object::meta;
-use crate::selector::{FieldSelector, LabelSelector};
 
 /// How often a write is tried again when a quota or the namespace changed meanwhile.
 const ATTEMPTS: usize = 20;
@@ -87,7 +85,7 @@ impl Registry {
         };
         for attempt in 0..ATTEMPTS {
             let charged = match &counted {
-                Some((quotas, change)) => self.charged(subject, quotas, change, &key).await?,
+                Some((quotas, change)) => Box::pin(self.charged(subject, quotas, change, &key)).await?,
                 None => Vec::new(),
             };
             let home = self.home(subject, &step, attempt > 0).await?;
@@ -144,19 +142,24 @@ impl Registry {
         subject: &'s Subject,
         step: &Step<'s>,
     ) -> Result<Option<(Arc<Kind>, Change<'s>)>> {
+        let quotas = step.old.or(step.new).and_then(|_| self.catalog().resource("", "resourcequotas"));
+        let Some(quotas) = quotas else { return Ok(None) };
+        self.cache(&quotas)?.wait_ready().await?;
         let kind = (subject.kind.group.as_ref(), subject.kind.plural.as_ref());
-        if subject.namespace.is_empty() || !is_counted(kind) || step.old.or(step.new).is_none() {
-            return Ok(None);
-        }
-        let Some(quotas) = self.catalog().resource("", "resourcequotas") else { return Ok(None) };
-        let (labels, fields) = (LabelSelector::default(), FieldSelector::default());
-        let prefix = keys::prefix(&quotas, &subject.namespace);
-        let filter = Filter { kind: Arc::clone(&quotas), prefix, labels, fields };
-        let cache = self.cache(&quotas)?;
-        cache.wait_ready().await?;
         let change = Change { kind, old: step.old, new: step.new, now: self.config.clock.now() };
-        let has_quotas = !cache.list(&filter, 1).1.is_empty();
-        Ok((has_quotas && !change.is_free()).then_some((quotas, change)))
+        Ok((self.may_have_quotas(subject) && !change.is_free()).then_some((quotas, change)))
+    }
+
+    /// `false` if it is known that no quota counts an object.
+    pub(super) fn may_have_quotas(&self, subject: &Subject) -> bool {
+        if !self.has_quotas
+            || subject.namespace.is_empty()
+            || !is_counted((&subject.kind.group, &subject.kind.plural))
+        {
+            return false;
+        }
+        let Some(quotas) = self.catalog().resource("", "resourcequotas") else { return false };
+        self.cache(&quotas).is_ok_and(|cache| cache.may_have(&keys::prefix(&quotas, &subject.namespace)))
     }
 
     /// The quotas that a change touches, as they are and as they will be.

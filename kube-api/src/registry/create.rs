@@ -1,18 +1,14 @@
 //! Creating.
 
-use bytes::Bytes;
-use kube_store::{PutRequest, Revision, Swap};
 use serde_json::Value;
 
-use super::charge::Step;
+use super::commit::Decided;
 use super::shape::address;
-use super::{Form, Proposal, Registry, Subject, Written, keys};
+use super::{Form, Proposal, Registry, Subject, Written};
 use crate::admission::{Operation, Review};
-use crate::apply::with_owners;
 use crate::decode::Decoded;
 use crate::error::{Error, Result};
-use crate::kinds::Kind;
-use crate::object::{self, clear_meta, given_version, meta, set_meta};
+use crate::object::{clear_meta, given_version, meta, set_meta};
 use crate::request::WriteOptions;
 
 /// How often another name is tried when a generated one is taken.
@@ -107,74 +103,11 @@ impl Registry {
         let mut warnings = kind.warnings(&object);
         warnings.extend(self.advice(&review, &object, None).await?);
         let claim = self.allocate(subject, &mut object, None, options.dry_run).await?;
-        let written = self.insert(subject, object, owners, options.dry_run).await;
-        if written.is_err() {
-            claim.undo().await;
+        let decided =
+            Decided { stored: None, old: None, new: object, owners: &owners, is_dry: options.dry_run };
+        match claim.unless(self.commit(subject, decided).await).await? {
+            Some(written) => Ok(Written { created: true, ..written }.warned(warnings)),
+            None => Err(Error::AlreadyExists(subject.target())),
         }
-        Ok(written?.warned(warnings))
-    }
-
-    async fn insert(
-        &self,
-        subject: &Subject,
-        mut object: Value,
-        owners: String,
-        dry_run: bool,
-    ) -> Result<Written> {
-        let kind = &subject.kind;
-        let key = keys::key(kind, &subject.namespace, &subject.name);
-        if dry_run {
-            if self.find(kind, &subject.namespace, &subject.name).await?.is_some() {
-                return Err(Error::AlreadyExists(subject.target()));
-            }
-            self.fits(subject, None, Some(&object)).await?;
-            return Ok(Written::new(object, true).owned(owners));
-        }
-        let lease = if kind.strategy.lifecycle().expires { self.event_lease().await? } else { 0 };
-        let bytes = self.stored_bytes(kind, &object, &owners).await?;
-        let put = PutRequest::new(key, bytes).with_lease(lease);
-        let step = Step { new: Some(&object), ..Step::put(put.clone(), 0) };
-        let (swap, bytes) = self.put(subject, put, step, (&object, &owners)).await?;
-        match swap {
-            Swap::Done(revision) => {
-                object::set_version(&mut object, revision);
-                let object = self.reread(kind, &bytes, revision, object).await;
-                Ok(Written::new(object, true).owned(owners).stored_as(kind, bytes, revision))
-            }
-            Swap::Conflict(_) => Err(Error::AlreadyExists(subject.target())),
-        }
-    }
-}
-
-impl Written {
-    pub(super) fn new(object: Value, created: bool) -> Self {
-        Self { object, owners: String::new(), stored: None, created, warnings: Vec::new() }
-    }
-
-    /// Keeps the text of the `managedFields`, which the object does not have in it.
-    pub(super) fn owned(self, owners: String) -> Self {
-        Self { owners, ..self }
-    }
-
-    /// Takes out the object as clients know it.
-    pub(crate) fn whole(&mut self) -> Value {
-        with_owners(self.object.take(), &self.owners)
-    }
-
-    /// Keeps the bytes that were stored, if clients of this kind read them.
-    pub(super) fn stored_as(mut self, kind: &Kind, bytes: Bytes, revision: Revision) -> Self {
-        self.stored = kind.is_stored().then_some((bytes, revision));
-        self
-    }
-
-    /// The object as a client reads it, if that is known already.
-    pub(crate) fn served(&self) -> Option<Bytes> {
-        self.stored.as_ref().map(|(bytes, revision)| object::with_version(bytes, *revision))
-    }
-
-    /// Adds warnings that came up before those that are there.
-    pub(super) fn warned(mut self, mut warnings: Vec<String>) -> Self {
-        warnings.append(&mut self.warnings);
-        Self { warnings, ..self }
     }
 }

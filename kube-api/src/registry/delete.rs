@@ -1,19 +1,20 @@
 //! Deleting.
 
-use kube_store::{PutRequest, Swap};
+use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 
-use super::charge::Step;
-use super::graceful::{Fate, decide};
+use super::commit::Decided;
+use super::graceful::{Fate, decide, orphans_unasked};
+use super::update::ATTEMPTS;
 use super::{Registry, Stored, Subject, Written, keys};
-use crate::admission::{Operation, Review};
-use crate::error::{Error, Result};
+use crate::admission::{Operation, Review, notes};
+use crate::error::{Error, Result, Target};
 use crate::object::{self, meta};
 use crate::request::{DeleteOptions, ListOptions};
 use crate::status;
 
-/// How often a deletion is tried again when somebody changed the object meanwhile.
-const ATTEMPTS: usize = 10;
+/// How many objects of a collection are deleted at the same time, so that they share the store's syncs.
+const AT_ONCE: usize = 32;
 
 impl Registry {
     /// Deletes an object or marks it as to be deleted. What was written is the object, or a `Status` where upstream answers one.
@@ -42,37 +43,52 @@ impl Registry {
         options: &DeleteOptions,
         stored: &Stored,
     ) -> Result<Option<Written>> {
-        let current = stored.value(&subject.kind).unwrap_or_else(|_| unreadable(subject));
+        let (kind, is_dry) = (&subject.kind, options.dry_run);
+        let live = stored.live(kind).map(|live| (live.object, live.owners));
+        let (current, owners) = live.unwrap_or_else(|_| (unreadable(subject), String::new()));
         preconditions(subject, &current, options)?;
         let review = Review::new(Operation::Delete, subject, options.dry_run);
         if !options.goes_unasked {
             self.check(&review, None, Some(&current)).await?;
         }
-        let fate = decide(&subject.kind, &current, options, &self.config.clock);
-        if options.dry_run || fate == Fate::Unchanged {
-            let is_outdated = self.is_outdated(subject, stored).await?;
-            return Ok((!is_outdated).then(|| Written::new(answer(subject, current, fate), false)));
+        if orphans_unasked(kind, &current, options) {
+            let plural = &kind.plural;
+            notes::warn(format!(
+                "child pods are preserved by default when {plural} are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning"
+            ));
         }
-        let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-        let (step, bytes) = match &fate {
-            Fate::Marked(object) => {
-                let bytes = self.stored_bytes(&subject.kind, object, "").await?;
-                let put = PutRequest::new(key, bytes.clone()).with_lease(stored.lease);
-                (Step { new: Some(object), ..Step::put(put, stored.revision) }, bytes)
+        let written = match decide(kind, &current, options, &self.config.clock) {
+            Fate::Gone => return self.end(subject, stored, (current, &owners), is_dry).await,
+            Fate::Unchanged if self.is_outdated(subject, stored).await? => None,
+            Fate::Unchanged => Some(Written::new(object::encode_owned(&current, &owners)?, stored.revision)),
+            Fate::Marked(new) => {
+                let decided =
+                    Decided { stored: Some(stored), old: Some(current), new, owners: &owners, is_dry };
+                Box::pin(self.commit(subject, decided)).await?
             }
-            _ => (Step::delete(key, stored.revision), stored.bytes.clone()),
         };
-        let step = Step { old: Some(&current), ..step };
-        let Swap::Done(revision) = self.write(subject, step).await? else { return Ok(None) };
-        if fate == Fate::Gone {
-            self.release(subject, &current, None).await;
-        }
-        let mut object = answer(subject, current, fate);
-        if object["kind"] == "Status" {
-            return Ok(Some(Written::new(object, false)));
-        }
-        object::set_version(&mut object, revision);
-        Ok(Some(Written::new(object, false).stored_as(&subject.kind, bytes, revision)))
+        Ok(written.map(|written| Written { lingers: true, ..written }))
+    }
+
+    /// Deletes an object that nothing keeps.
+    async fn end(
+        &self,
+        subject: &Subject,
+        stored: &Stored,
+        (last, owners): (Value, &str),
+        is_dry: bool,
+    ) -> Result<Option<Written>> {
+        let is_returned = subject.kind.strategy.lifecycle().returns_deleted;
+        let answer = match is_returned {
+            true if subject.kind.is_stored() => stored.bytes.clone(),
+            true => object::encode_owned(&last, owners)?,
+            false => status::success(&subject.target(), meta(&last, "uid")).to_string().into(),
+        };
+        let revision = match is_dry {
+            true => (!self.is_outdated(subject, stored).await?).then_some(stored.revision),
+            false => self.remove(subject, stored, self.needed(subject, Some(last))).await?,
+        };
+        Ok(revision.map(|revision| Written::new(answer, if is_returned { revision } else { 0 })))
     }
 
     /// Deletes everything that the options select, and returns it as a list.
@@ -83,17 +99,17 @@ impl Registry {
         options: &DeleteOptions,
     ) -> Result<super::Page> {
         let page = self.list(subject, list).await?;
-        let mut refused = Ok(());
-        for entry in &page.entries {
-            let Some((namespace, name)) = keys::names(&subject.kind, &entry.key) else { continue };
-            let one = Subject { namespace, name, ..subject.clone() };
-            match self.delete(&one, options).await {
-                Ok(_) | Err(Error::NotFound(_)) => {}
-                // One that stays keeps none of the others.
-                Err(error) => refused = refused.and(Err(error)),
-            }
+        let names: Vec<_> =
+            page.entries.iter().filter_map(|entry| keys::names(&subject.kind, &entry.key)).collect();
+        let deletions = stream::iter(names).map(|(namespace, name)| async move {
+            self.delete(&Subject { namespace, name, ..subject.clone() }, options).await
+        });
+        let (mut deletions, mut refused) = (deletions.buffered(AT_ONCE), None);
+        while let Some(deleted) = deletions.next().await {
+            // One that stays keeps none of the others.
+            refused = refused.or(deleted.err().filter(|error| !matches!(error, Error::NotFound(_))));
         }
-        refused.map(|()| page)
+        refused.map_or(Ok(page), Err)
     }
 }
 
@@ -104,24 +120,19 @@ fn unreadable(subject: &Subject) -> Value {
 }
 
 fn preconditions(subject: &Subject, current: &Value, options: &DeleteOptions) -> Result<()> {
-    let checks = [("UID", "uid", &options.uid), ("ResourceVersion", "resourceVersion", &options.version)];
-    for (word, key, wanted) in checks {
-        let (Some(wanted), actual) = (wanted, meta(current, key)) else { continue };
-        if wanted != actual {
+    let checks = [
+        ("UID", "uid", &options.uid, "deleted and then recreated"),
+        ("ResourceVersion", "resourceVersion", &options.version, "modified"),
+    ];
+    for (word, key, wanted, cause) in checks {
+        let actual = meta(current, key);
+        if let Some(wanted) = wanted.as_ref().filter(|wanted| *wanted != actual) {
             let detail = format!(
-                "Precondition failed: {word} in precondition: {wanted}, {word} in object meta: {actual}"
+                "the {word} in the precondition ({wanted}) does not match the {word} in record ({actual}). The object might have been {cause}"
             );
-            return Err(Error::Conflict { target: subject.target(), detail });
+            let target = Target { resource: subject.kind.kind.to_string(), ..subject.target() };
+            return Err(Error::Conflict { target, detail });
         }
     }
     Ok(())
-}
-
-fn answer(subject: &Subject, current: Value, fate: Fate) -> Value {
-    match fate {
-        Fate::Marked(object) => object,
-        Fate::Unchanged => current,
-        Fate::Gone if subject.kind.strategy.lifecycle().returns_deleted => current,
-        Fate::Gone => status::success(&subject.target(), meta(&current, "uid")),
-    }
 }

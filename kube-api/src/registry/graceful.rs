@@ -2,10 +2,9 @@
 
 use serde_json::Value;
 
-use super::update::{is_finished, spec_finalizers_empty};
 use crate::clock::Clock;
 use crate::kinds::{Kind, Lifecycle};
-use crate::object::{field_mut, is_deleting, meta_list, set_meta};
+use crate::object::{field_mut, is_deleting, meta, meta_list, set_meta};
 use crate::request::DeleteOptions;
 
 /// What becomes of an object that is to be deleted.
@@ -22,6 +21,8 @@ pub(super) enum Fate {
 pub(super) fn decide(kind: &Kind, current: &Value, options: &DeleteOptions, clock: &Clock) -> Fate {
     let grace = grace_seconds(kind, current, options);
     let Lifecycle { spec_finalizers, cleanup, .. } = kind.strategy.lifecycle();
+    let orphaning = DeleteOptions { orphan: Some(true), ..DeleteOptions::default() };
+    let options = if orphans_unasked(kind, current, options) { &orphaning } else { options };
     let held = |object: &Value| {
         !meta_list(object, "finalizers").is_empty() || (spec_finalizers && !spec_finalizers_empty(object))
     };
@@ -52,8 +53,33 @@ pub(super) fn decide(kind: &Kind, current: &Value, options: &DeleteOptions, cloc
     }
 }
 
+/// Whether dependents stay although nobody has said so.
+pub(super) fn orphans_unasked(kind: &Kind, object: &Value, options: &DeleteOptions) -> bool {
+    kind.strategy.lifecycle().orphans
+        && (options.propagation.is_none() && options.orphan.is_none())
+        && !(is_deleting(object) || meta_list(object, "finalizers").contains(&"foregroundDeletion"))
+}
+
+/// Whether nothing keeps a deleted object any more.
+pub(super) fn is_finished(kind: &Kind, object: &Value) -> bool {
+    let grace = object.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64);
+    is_deleting(object)
+        && grace.unwrap_or(0) == 0
+        && meta_list(object, "finalizers").is_empty()
+        && (!kind.strategy.lifecycle().spec_finalizers || spec_finalizers_empty(object))
+}
+
+fn spec_finalizers_empty(object: &Value) -> bool {
+    object.pointer("/spec/finalizers").and_then(Value::as_array).is_none_or(Vec::is_empty)
+}
+
 fn mark(object: &mut Value, grace: i64, clock: &Clock) {
-    let later = std::time::Duration::from_secs(u64::try_from(grace).unwrap_or(0));
+    // A shorter time counts from the first deletion.
+    let end = meta(object, "deletionTimestamp").parse::<jiff::Timestamp>().ok();
+    let left = end.map(|end| end.as_second() - clock.now().as_second());
+    let before = object["metadata"]["deletionGracePeriodSeconds"].as_i64();
+    let passed = before.zip(left).map_or(0, |(before, left)| before.saturating_sub(left).max(0));
+    let later = std::time::Duration::from_secs(u64::try_from(grace.saturating_sub(passed)).unwrap_or(0));
     if !is_deleting(object)
         && let Some(generation) = object.pointer("/metadata/generation").and_then(Value::as_i64)
     {

@@ -7,18 +7,15 @@ use crate::kinds::Kind;
 
 /// The prefix of a kind's keys, or of one namespace of it.
 pub(crate) fn prefix(kind: &Kind, namespace: &str) -> Bytes {
-    let group = if kind.storage.group.is_empty() { "core" } else { &kind.storage.group };
-    let root = format!("/registry/{group}/{}/", kind.storage.plural);
-    Bytes::from(if namespace.is_empty() || !kind.is_namespaced() {
-        root
-    } else {
-        format!("{root}{namespace}/")
-    })
+    key(kind, namespace, "")
 }
 
 /// The key of an object.
 pub(crate) fn key(kind: &Kind, namespace: &str, name: &str) -> Bytes {
-    Bytes::from([prefix(kind, namespace).as_ref(), name.as_bytes()].concat())
+    let group = if kind.storage.group.is_empty() { "core" } else { &kind.storage.group };
+    let [namespace, slash] =
+        if namespace.is_empty() || !kind.is_namespaced() { [""; 2] } else { [namespace, "/"] };
+    ["/registry/", group, "/", &kind.storage.plural, "/", namespace, slash, name].concat().into()
 }
 
 /// The namespace and the name that a key of this kind is of.

@@ -31,6 +31,11 @@ pub(crate) struct Page {
 pub(crate) fn check_fields(kind: &Kind, options: &ListOptions) -> Result<()> {
     let unknown = |name: &&str| kind.field_pointer(name).is_none();
     match options.fields.requirements.iter().map(|requirement| requirement.field.as_str()).find(unknown) {
+        Some(name) if kind.fields.is_empty() && kind.strategy.open_api().is_none() => {
+            Err(Error::bad_request(format!(
+                "{name:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
+            )))
+        }
         Some(name) => Err(Error::bad_request(format!("field label not supported: {name}"))),
         None => Ok(()),
     }

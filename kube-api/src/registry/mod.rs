@@ -3,6 +3,7 @@
 mod apply;
 mod assign;
 mod charge;
+mod commit;
 mod create;
 mod delete;
 mod form;
@@ -21,12 +22,13 @@ mod stream;
 mod token;
 mod update;
 mod version;
+mod written;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kube_store::{Revision, Store};
+use kube_store::Store;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -51,6 +53,7 @@ pub(crate) use list::{Page, check_fields};
 pub(crate) use patch::{PatchType, apply as apply_patch};
 pub(crate) use read::Stored;
 pub(crate) use shape::{Proposal, address};
+pub(crate) use written::Written;
 
 /// Objects by kind.
 #[derive(Debug)]
@@ -61,6 +64,8 @@ pub(crate) struct Registry {
     pub(crate) config: Config,
     pub(crate) pool: Pool,
     pub(crate) admission: Vec<Arc<dyn Admission>>,
+    /// Whether writes are held to the quotas of their namespaces.
+    pub(crate) has_quotas: bool,
     pub(crate) reviews: Reviews,
     /// What is served, which may change at any time: a call looks once and goes on with what it saw.
     pub(crate) served: Served,
@@ -86,19 +91,6 @@ pub(crate) struct Subject {
     pub(crate) name: String,
     pub(crate) subresource: String,
     pub(crate) user: User,
-}
-
-/// What a write made.
-#[derive(Debug)]
-pub(crate) struct Written {
-    /// The object with its version.
-    pub(crate) object: Value,
-    /// The text of its `managedFields`, if the object comes without them.
-    owners: String,
-    /// What was stored, and at which revision, if that is what clients read.
-    stored: Option<(Bytes, Revision)>,
-    pub(crate) created: bool,
-    pub(crate) warnings: Vec<String>,
 }
 
 impl Subject {
@@ -137,6 +129,7 @@ impl Registry {
             encrypted: None,
             config,
             admission,
+            has_quotas: true,
             reviews: Reviews::default(),
         }
     }

@@ -1,13 +1,10 @@
 //! Who owns the fields of what is written.
 
-use bytes::Bytes;
-use kube_store::{PutRequest, Swap};
 use serde_json::Value;
 
-use super::charge::Step;
 use super::{Registry, Stored, Subject};
 use crate::apply::{Changes, Compared, Live, Operation, Owners, Scope, Writer, created, updated};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::kinds::{Kind, Part};
 use crate::request::WriteOptions;
 
@@ -73,26 +70,6 @@ impl Registry {
         }
     }
 
-    /// Stores an object unless somebody was faster, and returns what was stored. One that is only too large with the owners of its fields
-    /// is stored without them, unless somebody applied it: that would be forgotten.
-    pub(super) async fn put(
-        &self,
-        subject: &Subject,
-        put: PutRequest,
-        step: Step<'_>,
-        (object, owners): (&Value, &str),
-    ) -> Result<(Swap, Bytes)> {
-        let bytes = put.value.clone();
-        match self.write(subject, step.clone()).await {
-            Err(Error::Unstorable(_)) if !is_applied(owners) => {
-                let bytes = self.stored_bytes(&subject.kind, object, "").await?;
-                let put = PutRequest { value: bytes.clone(), ..put };
-                Ok((self.write(subject, Step { op: put.into(), ..step }).await?, bytes))
-            }
-            swap => Ok((swap?, bytes)),
-        }
-    }
-
     /// What differs between two objects as another version of their kind shows them; `None`: there is none.
     pub(super) fn changes_elsewhere(
         &self,
@@ -115,9 +92,4 @@ impl Registry {
         };
         Some(Scope::new(other.as_ref(), part).changes(&converted(old), &converted(new)))
     }
-}
-
-/// Whether somebody is the owner of fields by a configuration.
-fn is_applied(owners: &str) -> bool {
-    owners.contains("\"operation\":\"Apply\"")
 }

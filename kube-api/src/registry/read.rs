@@ -96,7 +96,8 @@ impl Registry {
         match found.kvs.pop() {
             Some(other) => Stored::from(other).served(kind).map(Some),
             None if found.count == 0 => Err(Error::NotFound(subject.target())),
-            None => Ok(Some(bytes)),
+            // A store that was restored from a backup is behind the cache.
+            None => Ok((found.revision >= revision).then_some(bytes)),
         }
     }
 
@@ -169,6 +170,10 @@ impl Lookup for Registry {
             Some(near) => Ok(near),
             None => self.all(group, plural, namespace).await,
         }
+    }
+
+    fn dials_endpoints(&self) -> bool {
+        self.config.dial_endpoints
     }
 
     fn suffix(&self) -> String {

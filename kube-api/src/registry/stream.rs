@@ -1,11 +1,12 @@
 //! Watches as streams of bytes.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
-use tokio::time::Instant;
+use tokio::time::Sleep;
 
 use super::{Registry, Subject};
 use crate::cache::{ChangeKind, Delivery, Entry, Start, Watcher};
@@ -22,7 +23,7 @@ struct Session {
     watcher: Watcher,
     presenter: Presenter,
     frames: Arc<Frames>,
-    deadline: Instant,
+    deadline: Pin<Box<Sleep>>,
     stage: Stage,
     mark_initial: bool,
 }
@@ -71,12 +72,14 @@ impl Registry {
             watcher,
             presenter,
             frames: Arc::clone(&self.frames),
-            deadline: Instant::now() + self.watch_timeout(options),
+            deadline: Box::pin(tokio::time::sleep(self.watch_timeout(options))),
             stage: Stage::Initial,
             mark_initial: initial == Some(true) && options.bookmarks,
         });
         Ok(match session {
-            Ok(session) => futures::future::Either::Left(futures::stream::unfold(session, Session::step)),
+            Ok(session) => {
+                futures::future::Either::Left(futures::stream::unfold(Box::new(session), Session::step))
+            }
             Err(error @ Error::Expired(_)) => {
                 let event = format.event("ERROR", &error.status());
                 futures::future::Either::Right(futures::stream::iter(event))
@@ -92,29 +95,38 @@ impl Registry {
 }
 
 impl Session {
-    async fn step(mut self) -> Option<(Bytes, Self)> {
+    async fn step(mut self: Box<Self>) -> Option<(Bytes, Box<Self>)> {
         loop {
-            if self.stage == Stage::Initial {
-                match self.watcher.initial() {
-                    Some(delivery) => {
-                        if let Some(bytes) = self.bytes(&delivery) {
-                            return Some((bytes, self));
-                        }
+            let delivery = match (self.stage, self.watcher.initial()) {
+                (_, Some(delivery)) => delivery,
+                (Stage::Live, None) => self.live().await?,
+                (Stage::Initial, None) => {
+                    self.stage = Stage::Live;
+                    if !self.mark_initial {
                         continue;
                     }
-                    None => {
-                        self.stage = Stage::Live;
-                        if self.mark_initial {
-                            let mark = self.presenter.bookmark(&self.kind, self.watcher.revision, true);
-                            return Some((self.presenter.format().event("BOOKMARK", &mark)?, self));
-                        }
-                    }
+                    let mark = self.presenter.bookmark(&self.kind, self.watcher.revision, true);
+                    return Some((self.presenter.format().event("BOOKMARK", &mark)?, self));
                 }
-            }
-            let delivery = tokio::time::timeout_at(self.deadline, self.watcher.next()).await.ok()??;
+            };
             if let Some(bytes) = self.bytes(&delivery) {
                 return Some((bytes, self));
             }
+        }
+    }
+
+    /// What comes next; `None`: the watch is over.
+    async fn live(&mut self) -> Option<Delivery> {
+        if let Ok(delivery) = self.watcher.waiting() {
+            return (!self.deadline.is_elapsed()).then_some(delivery);
+        }
+        if let Some(rest) = self.watcher.rest() {
+            tokio::time::sleep(rest).await;
+        }
+        tokio::select! {
+            biased;
+            () = &mut self.deadline => None,
+            delivery = self.watcher.next() => delivery,
         }
     }
 

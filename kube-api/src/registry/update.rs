@@ -1,23 +1,20 @@
 //! Changing an object: one loop of read, change, check, compare and swap for updates, patches and every part of an object.
 
-use bytes::Bytes;
-use kube_store::{PutRequest, Revision, Swap};
-use serde_json::Value;
-
-use super::charge::Step;
+use super::commit::Decided;
 use super::inherit::inherit;
 use super::shape::{Shaped, address};
-use super::{Form, Proposal, Registry, Stored, Subject, Written, keys};
+use super::{Form, Proposal, Registry, Stored, Subject, Written};
 use crate::admission::{Operation, Review};
 use crate::apply::{Live, settled, take_given};
 use crate::decode::Decoded;
 use crate::error::{Error, Result};
-use crate::kinds::{Kind, Part};
-use crate::object::{self, clear_meta, given_version, is_deleting, meta, meta_list};
+use crate::kinds::Part;
+use crate::object::{clear_meta, given_version, meta};
 use crate::request::WriteOptions;
 
-/// How often a change is tried again when somebody else was faster.
-pub(super) const ATTEMPTS: usize = 5;
+/// How often a change is tried again when somebody else was faster. Each round that is lost is one that somebody has won, so this is about how
+/// many may write one object at the same time; the request's time limit usually comes first.
+pub(super) const ATTEMPTS: usize = 1000;
 
 impl Registry {
     /// Replaces an object.
@@ -60,8 +57,7 @@ impl Registry {
         options: &WriteOptions,
         mut make: impl FnMut(&Live) -> Result<Proposal> + Send,
     ) -> Result<Written> {
-        // The cache's object is tried besides.
-        for _ in 0..ATTEMPTS + usize::from(near.is_some()) {
+        for _ in 0..ATTEMPTS {
             let stored = match near.take() {
                 Some(near) => near,
                 None => self.get(subject).await?,
@@ -108,7 +104,7 @@ impl Registry {
         mut proposal: Proposal,
     ) -> Result<Option<Written>> {
         let kind = &subject.kind;
-        let (decided, given) = (proposal.owners.take(), take_given(&mut proposal.object));
+        let (decided, given) = (proposal.owners.take(), take_given(&mut proposal.object, &owners));
         let Shaped { mut object, current, mut warnings } = proposal.shape(kind, current, options)?;
         address(subject, &mut object)?;
         // Some defaults follow the name.
@@ -125,96 +121,14 @@ impl Registry {
         Form::of(kind).invalid(&subject.name, part.validate(kind, &object, &current))?;
         self.check(&review, Some(&object), Some(&current)).await?;
         warnings.extend(self.advice(&review, &object, Some(&current)).await?);
-        let claim = if part == Part::Whole {
+        if part == Part::Whole {
             warnings.extend(kind.warnings(&object));
-            Some(self.allocate(subject, &mut object, Some(&current), options.dry_run).await?)
-        } else {
-            None
-        };
-        let replaced = self.replace(subject, options, stored, Some(&current), (&object, &owners)).await;
-        if let (Some(claim), Err(_) | Ok(None)) = (&claim, &replaced) {
-            claim.undo().await;
         }
-        let Some(replaced) = replaced? else { return Ok(None) };
-        if claim.is_some() && !options.dry_run {
-            self.release(subject, &current, Some(&object)).await;
-        }
-        object::set_version(&mut object, replaced.revision);
-        if let Some(bytes) = &replaced.bytes {
-            object = self.reread(kind, bytes, replaced.revision, object).await;
-        }
-        let mut written = Written::new(object, false).owned(owners).warned(warnings);
-        if let Some(bytes) = replaced.bytes {
-            written = written.stored_as(kind, bytes, replaced.revision);
-        }
-        Ok(Some(written))
+        let is_dry = options.dry_run;
+        let claim = self.allocate(subject, &mut object, Some(&current), is_dry).await?;
+        let decided =
+            Decided { stored: Some(stored), old: Some(current), new: object, owners: &owners, is_dry };
+        let written = claim.unless(self.commit(subject, decided).await).await?;
+        Ok(written.map(|written| written.warned(warnings)))
     }
-
-    /// Writes what changed, if anything. An object whose last finalizer went is deleted instead. `old` is what quotas compare it with; without
-    /// it the change does not concern them. `None`: somebody else was faster.
-    pub(super) async fn replace(
-        &self,
-        subject: &Subject,
-        options: &WriteOptions,
-        stored: &Stored,
-        old: Option<&Value>,
-        (object, owners): (&Value, &str),
-    ) -> Result<Option<Replaced>> {
-        let kind = &subject.kind;
-        let bytes = self.stored_bytes(kind, object, owners).await?;
-        if options.dry_run {
-            self.fits(subject, old, Some(object)).await?;
-        }
-        if options.dry_run || (bytes == stored.bytes && !self.is_stale(subject).await?) {
-            if self.is_outdated(subject, stored).await? {
-                return Ok(None);
-            }
-            let bytes = (!options.dry_run).then_some(bytes);
-            return Ok(Some(Replaced { revision: stored.revision, bytes }));
-        }
-        let key = keys::key(kind, &subject.namespace, &subject.name);
-        let gone = is_finished(kind, object);
-        let (swap, bytes) = if gone {
-            let step = Step { old, ..Step::delete(key, stored.revision) };
-            (self.write(subject, step).await?, bytes)
-        } else {
-            let put = PutRequest::new(key, bytes).with_lease(stored.lease);
-            let step = Step { old, new: old.and(Some(object)), ..Step::put(put.clone(), stored.revision) };
-            self.put(subject, put, step, (object, owners)).await?
-        };
-        let Swap::Done(revision) = swap else { return Ok(None) };
-        if gone {
-            self.release(subject, object, None).await;
-        }
-        Ok(Some(Replaced { revision, bytes: (!gone).then_some(bytes) }))
-    }
-}
-
-impl Registry {
-    /// Whether an object is to be encrypted anew, so that it is written although it does not change.
-    async fn is_stale(&self, subject: &Subject) -> Result<bool> {
-        let Some(store) = &self.encrypted else { return Ok(false) };
-        Ok(store.is_stale(&keys::key(&subject.kind, &subject.namespace, &subject.name)).await?)
-    }
-}
-
-/// What became of an object that was written.
-#[derive(Debug)]
-pub(super) struct Replaced {
-    revision: Revision,
-    /// What is stored, if anything is.
-    bytes: Option<Bytes>,
-}
-
-/// Whether nothing keeps a deleted object any more.
-pub(super) fn is_finished(kind: &Kind, object: &Value) -> bool {
-    let grace = object.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64);
-    is_deleting(object)
-        && grace.unwrap_or(0) == 0
-        && meta_list(object, "finalizers").is_empty()
-        && (!kind.strategy.lifecycle().spec_finalizers || spec_finalizers_empty(object))
-}
-
-pub(super) fn spec_finalizers_empty(object: &Value) -> bool {
-    object.pointer("/spec/finalizers").and_then(Value::as_array).is_none_or(Vec::is_empty)
 }

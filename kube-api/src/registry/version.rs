@@ -31,21 +31,14 @@ impl Registry {
         object::encode_owned(&stored, owners)
     }
 
-    /// A written object as the next reader sees it: the version that it is stored in may have defaults of its own, or lose something. It is written
-    /// all the same if nobody can tell.
-    pub(super) async fn reread(
-        &self,
-        kind: &Kind,
-        bytes: &Bytes,
-        revision: Revision,
-        object: Value,
-    ) -> Value {
-        if kind.is_stored() || kind.strategy.converter().is_none() {
-            return object;
+    /// A written object as the next reader sees it, if somebody can tell: the version that it is stored in may have defaults of its own, or
+    /// lose something.
+    pub(super) async fn reread(&self, kind: &Kind, value: Bytes, revision: Revision) -> Option<Bytes> {
+        if kind.is_stored() {
+            return Some(value);
         }
-        let stored = KeyValue { value: bytes.clone(), mod_revision: revision, ..KeyValue::default() };
-        let read = self.converted(kind, stored.into()).await.and_then(|stored| stored.live(kind));
-        read.map_or(object, |live| live.object)
+        let stored = KeyValue { value, mod_revision: revision, ..KeyValue::default() };
+        Box::pin(self.converted(kind, stored.into())).await.ok()?.converted
     }
 
     /// What was read from the store as entries of a list, each with its key. There is none for what cannot be read at all: it keeps nobody from the

@@ -2,7 +2,9 @@
 
 mod accept;
 mod info;
+mod list;
 mod query;
+mod write;
 
 #[cfg(test)]
 mod tests;
@@ -11,4 +13,6 @@ pub use info::{RequestInfo, Verb};
 
 pub(crate) use accept::{Accept, Form, Offer, accepts_gzip, error_format, preferred};
 pub(crate) use info::unescape;
-pub(crate) use query::{DeleteOptions, ListOptions, Query, VersionMatch, WriteOptions};
+pub(crate) use list::{ListOptions, VersionMatch};
+pub(crate) use query::Query;
+pub(crate) use write::{DeleteOptions, WriteOptions};

@@ -7,9 +7,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use super::node::{SchemaRef, Slot};
 use super::parse;
-
-const STRUCTURE: &str = include_str!("../../schemas/structure.txt");
-const DESCRIPTIONS: &[u8] = include_bytes!("../../schemas/descriptions.z");
+use crate::level::{DESCRIPTIONS, STRUCTURE};
 
 struct Table {
     slots: Vec<Slot>,

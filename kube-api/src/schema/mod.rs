@@ -1,7 +1,7 @@
 //! What the built-in kinds look like: types, list and merge keys, defaults, descriptions.
 //!
 //! [`Schema`] is one node: a scalar, a list, a map or a reference to a [`Definition`] with properties. The definitions of the
-//! built-in kinds are embedded as text (`kube-api/schemas/structure.txt`) and parsed one by one when first used, so that a
+//! built-in kinds are embedded as text (`kube-api/schemas/v1.35/structure.txt`) and parsed one by one when first used, so that a
 //! server which never meets a kind never pays for it; descriptions lie in a second, compressed file that only OpenAPI opens.
 //!
 //! [`Definition::check`] brings a decoded value into the shape of its schema, which is the one that upstream's types give it:

@@ -46,12 +46,12 @@ impl<'s> Walk<'s> {
         let Value::Object(map) = value else {
             return Err(self.mismatch(value, owner, &definition.go_type()));
         };
-        let mut checked = Ok(());
+        let (mut checked, own) = (Ok(()), definition.short_name());
         map.retain(|name, value| {
             checked.is_err()
                 || match definition.field(name) {
                     Some((property, zero)) => {
-                        checked = self.field(property, value, definition.short_name());
+                        checked = self.field(property, value, own);
                         checked.is_err() || zero.keeps(&property.schema.ty, value)
                     }
                     None => definition.preserve_unknown || self.note_unknown(name),

@@ -9,14 +9,24 @@ pub struct ClientCertificate {
     pub organizations: Vec<String>,
 }
 
-/// When the client's certificate ends, in seconds since 1970: a request extension.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Ends(pub(crate) i64);
+/// What else is known of the client's certificate: a request extension.
+#[derive(Clone, Debug)]
+pub(crate) struct Credential {
+    /// When it ends, in seconds since 1970.
+    pub(crate) end: i64,
+    /// What tells it from other certificates of its user in an audit log.
+    pub(crate) id: std::sync::Arc<str>,
+}
 
-impl Ends {
+impl Credential {
     pub(super) fn of(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
-        Some(Self(certificate.validity().not_after.timestamp()))
+        let digest = ring::digest::digest(&ring::digest::SHA256, der);
+        let digits: Vec<String> = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        Some(Self {
+            end: certificate.validity().not_after.timestamp(),
+            id: format!("X509SHA256={}", digits.concat()).into(),
+        })
     }
 }
 

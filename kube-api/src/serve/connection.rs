@@ -22,7 +22,7 @@ use tower::util::BoxCloneSyncService;
 use super::flight::Flight;
 use super::pace::Streams;
 use super::seats::{Seat, Taken};
-use super::{ClientCertificate, Ends, Failure, FrontProxy, ServeConfig};
+use super::{ClientCertificate, Credential, Failure, FrontProxy, ServeConfig};
 
 /// Any service, so that HTTP and TLS are compiled here, once, and not for each service where it is used.
 pub(super) type Served =
@@ -97,11 +97,11 @@ impl Server {
     async fn http(&self, stream: TlsStream<TcpStream>, peer: SocketAddr, seat: &Arc<Seat>) {
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let certificate = chain.first().and_then(|der| ClientCertificate::parse(der));
-        let ends = chain.first().and_then(|der| Ends::of(der));
+        let credential = chain.first().and_then(|der| Credential::of(der));
         let is_proxy = self.config.front_proxies.as_ref().is_some_and(|proxies| proxies.vouch_for(chain));
         let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer);
-            ends.map(|ends| request.extensions_mut().insert(ends));
+            credential.clone().map(|credential| request.extensions_mut().insert(credential));
             match certificate.clone() {
                 Some(proxy) if is_proxy => _ = request.extensions_mut().insert(FrontProxy(proxy)),
                 Some(client) => _ = request.extensions_mut().insert(client),
@@ -117,6 +117,7 @@ impl Server {
         let mut connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let config = &self.config;
         tokio::select! {
+            biased;
             done = connection.as_mut() => return ended(peer, done),
             () = seat.idle(config.header_timeout, config.idle_timeout) => tracing::debug!(%peer, "idle"),
             () = self.shutdown.cancelled() => {}

@@ -37,7 +37,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
 pub use certificate::ClientCertificate;
-pub(crate) use certificate::{Ends, FrontProxy};
+pub(crate) use certificate::{Credential, FrontProxy};
 pub use config::ServeConfig;
 pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;

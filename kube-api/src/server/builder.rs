@@ -15,7 +15,7 @@ use super::components::Here;
 use super::heavy::Heavy;
 use super::inflight::InFlight;
 use super::{ApiServer, Inner};
-use crate::admission::{self, Admission, PodSecurityConfig};
+use crate::admission::{Admission, AdmissionConfig, Lineup, PodSecurityConfig};
 use crate::advertise::EndpointReconciler;
 use crate::aggregate::{self, Api, InProcessService, Trust};
 use crate::audit::{AuditSink, Auditing, Policy};
@@ -48,8 +48,7 @@ pub struct Builder {
     authorizer: Option<Arc<dyn Authorizer>>,
     steps: Vec<AuthorizationStep>,
     steps_file: Option<Watched>,
-    admission: Vec<Arc<dyn Admission>>,
-    pod_security: PodSecurityConfig,
+    admission: Lineup,
     nodes: Option<Arc<dyn NodeConnector>>,
     apis: Vec<(String, String, InProcessService)>,
     proxy_client: Option<Identity>,
@@ -72,8 +71,7 @@ impl Builder {
             authorizer: None,
             steps: Vec::new(),
             steps_file: None,
-            admission: admission::builtin(),
-            pod_security: PodSecurityConfig::default(),
+            admission: Lineup::default(),
             nodes: None,
             apis: Vec::new(),
             proxy_client: None,
@@ -150,17 +148,32 @@ impl Builder {
         self
     }
 
-    /// Another admission step, after the built-in ones.
+    /// Another admission step, after the built-in ones and before policies and webhooks.
     #[must_use]
     pub fn admission(mut self, step: Arc<dyn Admission>) -> Self {
-        self.admission.push(step);
+        self.admission.own.push(step);
+        self
+    }
+
+    /// The same before the step of this name: one of upstream's plugins, as `ServiceAccount` or `ValidatingAdmissionPolicy` (which is after
+    /// everything that changes objects), or one of the program's own. [`Builder::build`] lists the names if there is no such step.
+    #[must_use]
+    pub fn admission_before(mut self, name: impl Into<String>, step: Arc<dyn Admission>) -> Self {
+        self.admission.placed.push((name.into(), step));
+        self
+    }
+
+    /// Which of upstream's admission plugins there are. Default: those of a stock server.
+    #[must_use]
+    pub fn admission_config(mut self, config: AdmissionConfig) -> Self {
+        self.admission.config = config;
         self
     }
 
     /// The standards that pods keep to. Default: what the labels of their namespaces say.
     #[must_use]
     pub fn pod_security(mut self, standards: PodSecurityConfig) -> Self {
-        self.pod_security = standards;
+        self.admission.standards = standards;
         self
     }
 
@@ -270,13 +283,15 @@ impl Builder {
 
     async fn start(self) -> Result<ApiServer> {
         self.config.validate()?;
+        self.admission.config.validate()?;
         let clock = self.config.clock;
         let reloads = self.reloads();
         let (plain, calls) = MeasuredStore::over(self.store);
         let encrypted =
             self.encryption.map(|encryption| Arc::new(EncryptedStore::new(Arc::clone(&plain), encryption)));
         let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
-        let mut registry = Registry::start(store, self.kinds, self.config, self.admission);
+        let steps = self.admission.first(&self.config);
+        let mut registry = Registry::start(store, self.kinds, self.config, steps);
         registry.encrypted = encrypted;
         let in_flight = InFlight::new(&registry.config);
         let has_roles = auth::has(&self.steps, AuthorizationMode::Rbac);
@@ -285,9 +300,7 @@ impl Builder {
         let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;
         let authorizer = auth::start(&mut registry, &self.steps, self.authorizer, self.steps_file);
         let authorizer = part("authorization", authorizer).await?;
-        let steps = std::mem::take(&mut registry.admission);
-        registry.admission = admission::complete(steps, &authorizer, self.pod_security, clock);
-        part("admission", admission::start(&mut registry, &authorizer)).await?;
+        part("admission", self.admission.complete(&mut registry, &authorizer)).await?;
         let aggregator = has_roles.then(|| Aggregator::new(&registry));
         let registry = Arc::new(registry);
         part("definitions", custom::start(&registry)).await?;

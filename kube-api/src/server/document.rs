@@ -9,9 +9,10 @@ use crate::body::Body;
 use crate::catalog::Catalog;
 use crate::encode::Format;
 use crate::error::{Error, Result};
+use crate::kinds::GroupVersion;
 use crate::openapi::Document;
 use crate::request::{Accept, Offer, accepts_gzip, preferred};
-use crate::{discovery, encode};
+use crate::{discovery, encode, level};
 
 /// Aggregated discovery, and what says so in a type of any format.
 const AGGREGATED: [(Format, &str); 4] = [
@@ -43,6 +44,7 @@ impl Inner {
             ["version"] => Ok(answer::value(StatusCode::OK, &version())),
             ["healthz" | "livez" | "readyz", ..] => Ok(self.health(call, &parts).await),
             ["metrics"] => Ok(self.metrics.response()),
+            ["metrics", "slis"] => Ok(self.health_metrics().await),
             ["openid", "v1", "jwks"] => Ok(self.jwks()),
             [".well-known", "openid-configuration"] => Ok(self.openid()),
             ["openapi", "v2"] => match preferred(&call.parts.headers, &OPENAPI) {
@@ -55,7 +57,7 @@ impl Inner {
                 let document = catalog.openapi.v3(&place.join("/"));
                 Ok(document.map_or_else(not_found, |document| self.tagged(call, document, OPENAPI[0])))
             }
-            [] => Ok(answer::value(StatusCode::OK, &paths())),
+            [] => Ok(answer::value(StatusCode::OK, &paths(&catalog))),
             _ => self.discover(call, &catalog, &parts),
         }
     }
@@ -63,7 +65,7 @@ impl Inner {
     fn discover(&self, call: &Call, catalog: &Catalog, parts: &[&str]) -> Result<Response<Body>> {
         let kinds = &catalog.kinds;
         let config = &self.registry.config;
-        let address = format!("{}:{}", config.advertise_address, config.advertise_port);
+        let address = std::net::SocketAddr::new(config.advertise_address, config.advertise_port).to_string();
         let is_root = matches!(parts, ["api" | "apis"]);
         if let Some((format, ty)) = is_root.then(|| aggregated(call, config.cbor)).flatten() {
             let document = catalog.discovery.aggregated(kinds, &catalog.apis, parts == ["api"], format);
@@ -78,6 +80,13 @@ impl Inner {
             ["apis", group, version] => discovery::api_resource_list(kinds, group, version),
             _ => None,
         };
+        // Clients tell a version that is missing from a server that is none by the `Status`.
+        let is_known = |group: &str| kinds.iter().any(|kind| kind.group == group);
+        if document.is_none()
+            && (matches!(parts, ["api", _]) || matches!(parts, ["apis", group, _] if is_known(group)))
+        {
+            return Err(Error::UnknownResource);
+        }
         let written = |document| encode::answer(accept.format, answer::value(StatusCode::OK, &document));
         Ok(document.map_or_else(not_found, written))
     }
@@ -144,17 +153,24 @@ fn aggregated(call: &Call, cbor: bool) -> Option<(Format, &'static str)> {
 }
 
 fn version() -> Value {
+    let [minor, before] = [level::MINOR, level::MINOR - 1].map(|minor| minor.to_string());
+    let processor = std::env::consts::ARCH.replace("x86_64", "amd64").replace("aarch64", "arm64");
     json!({
-        "major": "1", "minor": "35", "emulationMajor": "1", "emulationMinor": "35",
-        "minCompatibilityMajor": "1", "minCompatibilityMinor": "34",
-        "gitVersion": "v1.35.0", "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z",
-        "goVersion": "none", "compiler": "rustc", "platform": concat!("linux/", "amd64"),
+        "major": "1", "minor": minor, "emulationMajor": "1", "emulationMinor": minor,
+        "minCompatibilityMajor": "1", "minCompatibilityMinor": before,
+        "gitVersion": level::VERSION, "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z",
+        "goVersion": "none", "compiler": "rustc", "platform": format!("{}/{processor}", std::env::consts::OS),
     })
 }
 
-fn paths() -> Value {
-    json!({"paths": [
-        "/.well-known/openid-configuration", "/api", "/api/v1", "/apis", "/healthz", "/livez", "/metrics",
-        "/openapi/v2", "/openapi/v3", "/openid/v1/jwks", "/readyz", "/version",
-    ]})
+fn paths(catalog: &Catalog) -> Value {
+    let fixed = "/.well-known/openid-configuration /api /api/v1 /apis /healthz /livez /metrics /metrics/slis \
+        /openapi/v2 /openapi/v3 /openid/v1/jwks /readyz /version";
+    let mut paths: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
+    for GroupVersion { group, versions } in catalog.apis.groups(&catalog.kinds) {
+        paths.push(format!("/apis/{group}"));
+        paths.extend(versions.iter().map(|version| format!("/apis/{group}/{version}")));
+    }
+    paths.sort();
+    json!({"paths": paths})
 }

@@ -59,6 +59,20 @@ impl Inner {
         }
     }
 
+    /// `/metrics/slis`: the same checks for Prometheus.
+    pub(super) async fn health_metrics(&self) -> Response<Body> {
+        let mut text =
+            "# HELP kubernetes_healthcheck Whether a check passes.\n# TYPE kubernetes_healthcheck gauge\n"
+                .to_owned();
+        for root in ["healthz", "livez", "readyz"] {
+            for (name, failure) in self.checks(root).await {
+                let passes = u8::from(failure.is_none());
+                text.push_str(&format!("kubernetes_healthcheck{{name={name:?},type={root:?}}} {passes}\n"));
+            }
+        }
+        plain(StatusCode::OK, text)
+    }
+
     async fn checks(&self, root: &str) -> Vec<Check> {
         let failure = |fails: bool, why| fails.then_some(why);
         let is_well = self.registry.store.status().await.is_ok_and(|status| status.failure.is_none());

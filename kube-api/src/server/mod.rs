@@ -11,10 +11,14 @@ mod document;
 mod health;
 mod heavy;
 mod inflight;
+mod input;
 mod kinds;
 mod node;
+mod pipe;
+mod read;
 mod resource;
 mod review;
+mod socket;
 mod write;
 
 use std::convert::Infallible;
@@ -83,7 +87,8 @@ impl ApiServer {
         Builder::new(store)
     }
 
-    /// The service for a caller in this process who is this user.
+    /// The service for a caller in this process who is this user. Sessions (exec, attach, port-forward) work through it as they do over a
+    /// socket.
     pub fn as_user(&self, user: User) -> AsUser {
         AsUser { server: self.clone(), user }
     }
@@ -103,8 +108,7 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> ResponseFuture {
-        let request = request.map(|body| body.map_err(|error| error.to_string()).boxed_unsync());
-        Arc::clone(&self.0).answered(request)
+        Arc::clone(&self.0).answered(boxed(request))
     }
 }
 
@@ -128,8 +132,22 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut request: Request<B>) -> ResponseFuture {
-        request.extensions_mut().insert(InProcess(self.user.clone()));
-        self.server.call(request)
+    fn call(&mut self, request: Request<B>) -> ResponseFuture {
+        let request = boxed(request);
+        if pipe::is_needed(&request) { pipe::through(self.clone(), request) } else { self.answered(request) }
     }
+}
+
+impl AsUser {
+    fn answered(&self, mut request: Request<call::Incoming>) -> ResponseFuture {
+        request.extensions_mut().insert(InProcess(self.user.clone()));
+        Arc::clone(&self.server.0).answered(request)
+    }
+}
+
+fn boxed<B>(request: Request<B>) -> Request<call::Incoming>
+where
+    B: http_body::Body<Data = Bytes, Error: std::fmt::Display> + Send + 'static,
+{
+    request.map(|body| body.map_err(|error| error.to_string()).boxed_unsync())
 }

@@ -3,7 +3,6 @@
 mod path;
 mod proxy;
 mod rewrite;
-mod socket;
 mod target;
 
 use futures::StreamExt;
@@ -22,8 +21,8 @@ use crate::node::{NodeAddress, NodeBody, NodeError, asks_for_upgrade, forward};
 use crate::object::text;
 use crate::request::{Query, RequestInfo, Verb};
 
+use super::socket::{self, Socket};
 use path::agent_path;
-use socket::Socket;
 
 /// Bytes of an agent's explanation that are read at most.
 const MAX_REASON: usize = 50_000;
@@ -94,11 +93,11 @@ impl Inner {
         if !is_log && !upgrade {
             return Err(Error::bad_request("Upgrade request required"));
         }
-        let socket = (is_log && upgrade).then(|| Socket::take(&mut parts)).transpose()?;
+        let socket = (is_log && upgrade).then(|| Socket::take(&mut parts, socket::LOGS)).transpose()?;
         let node_name = text(&pod, "/spec/nodeName");
         if node_name.is_empty() && is_log {
             // Nothing has been said yet.
-            return Ok(answer::text(StatusCode::OK, ""));
+            return Ok(answer::text(StatusCode::NO_CONTENT, ""));
         }
         if node_name.is_empty() {
             return Err(Error::bad_request(format!("pod {name} does not have a host assigned")));

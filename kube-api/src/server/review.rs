@@ -7,7 +7,7 @@ use http::{Response, StatusCode};
 use serde_json::{Map, Value, json};
 
 use super::call::Call;
-use super::resource::parse;
+use super::input::parse;
 use super::{Inner, answer};
 use crate::auth::{Question, User, Verdict};
 use crate::body::Body;
@@ -29,7 +29,10 @@ impl Inner {
         let mut object = body.value;
         let warnings = self.registry.shape(kind, &mut object, &body.duplicates, &options)?;
         let status = match kind.kind.as_ref() {
-            "SelfSubjectReview" => json!({"userInfo": user_info(&call.user)}),
+            "SelfSubjectReview" => {
+                object["metadata"]["creationTimestamp"] = self.registry.config.clock.rfc3339().into();
+                json!({"userInfo": user_info(&call.user)})
+            }
             "TokenReview" => self.token_review(&object).await?,
             "SelfSubjectRulesReview" => self.rules(&call.user, text(&object, "/spec/namespace")).await?,
             _ if kind.group == "authorization.k8s.io" => {

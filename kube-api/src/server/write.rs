@@ -4,13 +4,14 @@ use bytes::Bytes;
 
 use super::Inner;
 use super::call::Call;
-use super::resource::{parse, patch_type};
+use super::input::{parse, patch_type};
+use crate::admission::notes;
 use crate::auth::{Attributes, Question};
 use crate::decode::Decoded;
 use crate::error::{Error, Result};
 use crate::field::FieldError;
 use crate::kinds::Part;
-use crate::object::given_version;
+use crate::object::{given_version, is_deleting};
 use crate::registry::{PatchType, Subject, Written};
 use crate::request::{Verb, WriteOptions};
 
@@ -22,17 +23,14 @@ const MAX_MANAGER: usize = 128;
 /// The options of a write. Who does not say who they are is called as their program is.
 pub(super) fn options(call: &Call) -> Result<WriteOptions> {
     let query = call.query();
-    let mut options = WriteOptions::parse(&query)?;
-    let errors = complaints(call, &options.manager, query.get("force").is_some());
-    if !errors.is_empty() {
-        let kind = match call.info.verb {
-            Verb::Patch => "PatchOptions",
-            Verb::Update => "UpdateOptions",
-            _ => "CreateOptions",
-        };
-        let (kind, group) = (kind.to_owned(), "meta.k8s.io".to_owned());
-        return Err(Error::Invalid { kind, group, name: String::new(), errors });
-    }
+    let kind = match call.info.verb {
+        Verb::Patch => "PatchOptions",
+        Verb::Update => "UpdateOptions",
+        _ => "CreateOptions",
+    };
+    let errors = complaints(call, query.text("fieldManager"), query.get("force").is_some());
+    let mut options = WriteOptions::of_kind(kind, &query, errors)?;
+    notes::keep_options(["fieldManager", "fieldValidation"].map(|key| (key, query.get(key).map(Into::into))));
     if options.manager.is_empty() {
         let agent = call.parts.headers.get(http::header::USER_AGENT).and_then(|agent| agent.to_str().ok());
         options.manager = program(agent.unwrap_or_default());
@@ -83,6 +81,19 @@ enum Edit {
 }
 
 impl Inner {
+    /// Creates an object. Who finds its name taken is told if that is not for long.
+    pub(super) async fn created(&self, call: &Call, subject: &Subject, body: &Bytes) -> Result<Written> {
+        let made = self.registry.create(subject, parse(call, body)?, &options(call)?).await;
+        let Err(error @ Error::AlreadyExists(taken)) = &made else { return made };
+        let other = self.registry.nearby(&taken.group, &taken.resource, &subject.namespace, &taken.name);
+        if !Box::pin(other).await.is_ok_and(|other| other.is_some_and(|other| is_deleting(&other))) {
+            return made;
+        }
+        let mut status = error.status();
+        status["message"] = format!("object is being deleted: {error}").into();
+        Err(Error::Refused(Box::new(status)))
+    }
+
     /// Patches an object. One that is applied need not exist, if its sender may create it.
     pub(super) async fn patched(
         &self,
@@ -96,7 +107,7 @@ impl Inner {
         if (patch, part) != (PatchType::Apply, Part::Whole) {
             return self.registry.patch(subject, part, (patch, body), &options).await;
         }
-        self.put(call, subject, &Edit::Apply(body), &options).await
+        Box::pin(self.put(call, subject, &Edit::Apply(body), &options)).await
     }
 
     /// Replaces an object. Those of some kinds need not exist, if their sender may create them.
@@ -113,7 +124,7 @@ impl Inner {
         if !creates || part != Part::Whole || given_version(&body.value).is_some() {
             return self.registry.update(subject, part, body, &options).await;
         }
-        self.put(call, subject, &Edit::Replace(body), &options).await
+        Box::pin(self.put(call, subject, &Edit::Replace(body), &options)).await
     }
 
     /// Changes an object, or creates it if that is allowed, too.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::{Output, disruption, done};
-use crate::admission::{Operation, Review};
+use crate::admission::{Operation, Review, notes};
 use crate::apply::Live;
 use crate::auth::User;
 use crate::error::{Error, Result};
@@ -27,6 +27,7 @@ pub(super) async fn evict(
     let review = Review::new(Operation::Create, subject, options.dry_run);
     registry.admit(&review, &mut eviction, None).await?;
     registry.check(&review, Some(&eviction), None).await?;
+    notes::decide();
     let body = eviction.get("deleteOptions").filter(|o| !o.is_null());
     let mut deletion = DeleteOptions::parse(&Query::default(), body)?;
     deletion.dry_run |= options.dry_run;
@@ -122,7 +123,7 @@ async fn delete(
         };
         let marked = registry.change(&status, Part::Status, options, mark).await?;
         if deletion.version.is_some() {
-            deletion.version = Some(meta(&marked.object, "resourceVersion").to_owned());
+            deletion.version = Some(marked.revision.to_string());
         }
     }
     registry.delete(subject, &deletion).await.map(drop)

@@ -6,7 +6,7 @@
 mod binding;
 mod disruption;
 mod eviction;
-mod scale;
+pub(crate) mod scale;
 mod token_request;
 
 use bytes::Bytes;

@@ -47,8 +47,8 @@ pub(super) async fn handle(
         replicas(subject, form, current, &wanted).map(Into::into)
     };
     let written = registry.change(subject, Part::Whole, options, make).await?;
-    warnings.extend(written.warnings);
-    Ok(answer(&written.object, warnings))
+    warnings.extend_from_slice(&written.warnings);
+    Ok(answer(&written.object(), warnings))
 }
 
 /// The object after somebody applied a Scale, who owns the number of replicas then.
@@ -76,8 +76,7 @@ fn replicas(subject: &Subject, form: &Form<'_>, current: &Value, wanted: &Value)
         let error = FieldError::invalid("spec.replicas", count, "must be greater than or equal to 0");
         form.invalid(&subject.name, vec![error])?;
     }
-    let mut object = current.clone();
-    set(&mut object, &subject.kind.strategy.scale().spec, count);
+    let mut object = scaled(&subject.kind, current, wanted);
     let metadata = field_mut(&mut object, "metadata");
     for key in ["resourceVersion", "uid"] {
         let given = meta(wanted, key);
@@ -88,6 +87,13 @@ fn replicas(subject: &Subject, form: &Form<'_>, current: &Value, wanted: &Value)
     Ok(object)
 }
 
+/// The same, unchecked.
+pub(crate) fn scaled(kind: &Kind, current: &Value, wanted: &Value) -> Value {
+    let mut object = current.clone();
+    set(&mut object, &kind.strategy.scale().spec, wanted["spec"]["replicas"].as_i64().unwrap_or(0));
+    object
+}
+
 /// Writes a number, and what leads to it.
 fn set(object: &mut Value, pointer: &str, count: i64) {
     let names = pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~"));
@@ -95,7 +101,8 @@ fn set(object: &mut Value, pointer: &str, count: i64) {
     *place = count.into();
 }
 
-fn scale(kind: &Kind, object: &Value) -> Value {
+/// The Scale of an object.
+pub(crate) fn scale(kind: &Kind, object: &Value) -> Value {
     let paths = kind.strategy.scale();
     let keep = ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"];
     let metadata: Map<String, Value> = keep

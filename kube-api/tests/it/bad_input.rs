@@ -95,8 +95,8 @@ async fn addresses_that_lead_nowhere_are_refused() {
             "/api/v1/namespaces/default/things",
             (404, "NotFound", "the server could not find the requested resource"),
         ),
-        (&dry, (400, "BadRequest", "dryRun")),
-        (&sometimes, (400, "BadRequest", "fieldValidation")),
+        (&dry, (422, "Invalid", "dryRun")),
+        (&sometimes, (422, "Invalid", "fieldValidation")),
     ];
     for (target, expected) in cases {
         check(&admin, target, JSON, &map("a").to_string(), expected).await;
@@ -135,15 +135,14 @@ async fn bad_parameters_are_refused() {
         (format!("{MAPS}?labelSelector=a%20in"), 400, "BadRequest"),
         (format!("{MAPS}?labelSelector=%3D%3D%3D"), 400, "BadRequest"),
         (format!("{MAPS}?fieldSelector=spec.none%3Dx"), 400, "BadRequest"),
-        (format!("{MAPS}?limit=-1"), 400, "BadRequest"),
         (format!("{MAPS}?limit=99999999999999999999"), 400, "BadRequest"),
         (format!("{MAPS}?resourceVersion=x"), 400, "BadRequest"),
         (format!("{MAPS}?resourceVersion=-1"), 400, "BadRequest"),
-        (format!("{MAPS}?resourceVersionMatch=Exact"), 400, "BadRequest"),
+        (format!("{MAPS}?resourceVersionMatch=Exact"), 422, "Invalid"),
         (format!("{MAPS}?resourceVersion=18446744073709551615"), 504, "Timeout"),
         (format!("{MAPS}?limit=1&continue=nonsense"), 400, "BadRequest"),
         (format!("{MAPS}?limit=1&continue=e30"), 400, "BadRequest"),
-        (format!("{MAPS}?sendInitialEvents=true"), 400, "BadRequest"),
+        (format!("{MAPS}?sendInitialEvents=true"), 422, "Invalid"),
         (foreign, 400, "BadRequest"),
         ("/api/v1/namespaces/a%2fb/configmaps".to_owned(), 400, "BadRequest"),
         ("/api/v1/namespaces/default/configmaps/%2e%2e".to_owned(), 400, "BadRequest"),

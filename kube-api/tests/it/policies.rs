@@ -204,3 +204,54 @@ async fn kubectl_shows_what_policies_say() {
     kubectl.ok("create configmap team-mine --from-literal=a=b").await;
     assert!(kubectl.ok("get validatingadmissionpolicies").await.contains("names"));
 }
+
+#[tokio::test]
+async fn policies_know_what_options_say() {
+    let admin = admin().await;
+    let rule =
+        json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["*"]});
+    let expression =
+        "request.options.?fieldManager.orValue('') == 'me' || has(request.options.propagationPolicy)";
+    enforce(&admin, rule, expression).await;
+    let map = json!({"metadata": {"name": "a"}});
+    admin.post(&format!("{MAPS}?fieldManager=me"), map).await.ok();
+    assert_eq!(admin.delete(&format!("{MAPS}/a")).await.code, 422);
+    admin.delete(&format!("{MAPS}/a?propagationPolicy=Background")).await.ok();
+}
+
+#[tokio::test]
+async fn policies_see_what_was_sent_to_a_subresource() {
+    let (admin, pods) = (admin().await, "/api/v1/namespaces/default/pods");
+    admin.post(APPS, deployment("a", 1)).await.ok();
+    admin
+        .post(
+            pods,
+            json!({"metadata": {"name": "a"}, "spec": deployment("a", 1)["spec"]["template"]["spec"]}),
+        )
+        .await
+        .ok();
+    let rule =
+        json!({"apiGroups": ["", "apps"], "apiVersions": ["v1"], "resources": ["*/*"], "operations": ["*"]});
+    let expression = "request.kind.kind in ['Scale', 'Eviction'] && object.kind == request.kind.kind";
+    enforce(&admin, rule, expression).await;
+    admin.patch(&format!("{APPS}/a/scale"), "merge-patch", json!({"spec": {"replicas": 2}})).await.ok();
+    admin.post(&format!("{pods}/a/eviction"), json!({"metadata": {"name": "a"}})).await.ok();
+    assert_eq!(admin.get(&format!("{pods}/a")).await.code, 404);
+}
+
+/// Puts a policy in force that refuses a plain ConfigMap.
+async fn enforce(admin: &Admin, rule: Value, expression: &str) {
+    let spec =
+        json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": expression}]});
+    let binding = json!({"policyName": "a", "validationActions": ["Deny"]});
+    for (plural, spec) in [("policies", spec), ("policybindings", binding)] {
+        admin
+            .post(
+                &format!("{GROUP}/v1/validatingadmission{plural}"),
+                json!({"metadata": {"name": "a"}, "spec": spec}),
+            )
+            .await
+            .ok();
+    }
+    until(admin, MAPS, json!({"metadata": {"name": "a"}}), 422).await;
+}

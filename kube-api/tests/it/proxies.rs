@@ -259,3 +259,28 @@ async fn a_log_may_arrive_over_a_websocket() {
     let Err(Error::Http(refused)) = open("v9").await else { panic!("an unknown subprotocol is refused") };
     assert_eq!(refused.status(), 400);
 }
+
+#[tokio::test]
+async fn exec_needs_no_socket() {
+    let cluster = cluster("10.1.2.3").await;
+    let node = json!({"metadata": {"name": "n"}, "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.1"}]}});
+    cluster.call(Method::POST, "/api/v1/nodes", &node.to_string()).await.ok();
+    cluster.make("bindings", json!({"metadata": {"name": "p"}, "target": {"name": "n"}})).await;
+    let request = format!("ws://a{NAMESPACE}/pods/p/exec?command=cat&stdin=1").into_client_request().unwrap();
+    let answer = cluster.service.oneshot(request.map(|()| Full::<Bytes>::default())).await.unwrap();
+    let mut session = TokioIo::new(hyper::upgrade::on(answer).await.unwrap());
+    session.write_u32(7).await.unwrap();
+    assert_eq!(session.read_u32().await.unwrap(), 7);
+}
+
+#[tokio::test]
+async fn a_watch_may_arrive_over_a_websocket() {
+    let cluster = cluster("10.1.2.3").await;
+    let target = format!("ws://a{NAMESPACE}/secrets?watch=1");
+    let (mut socket, _) =
+        tokio_tungstenite::client_async(target, connect(cluster.service.clone())).await.unwrap();
+    cluster.make("secrets", json!({"metadata": {"name": "a"}})).await;
+    let Message::Text(event) = socket.next().await.unwrap().unwrap() else { panic!("JSON is text") };
+    let event: Value = serde_json::from_str(&event).unwrap();
+    assert_eq!([&event["type"], &event["object"]["metadata"]["name"]], ["ADDED", "a"]);
+}

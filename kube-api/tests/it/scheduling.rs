@@ -154,7 +154,7 @@ async fn priority_classes_change_in_what_is_not_their_value() {
     let after = admin.get(&second).await.ok();
     assert_eq!(after["value"], 2);
     assert_ne!(after["metadata"]["resourceVersion"], before);
-    admin.call(Method::DELETE, CLASSES, "", "").await.ok();
+    assert_eq!(admin.call(Method::DELETE, CLASSES, "", "").await.code, 403, "the system's own stay");
     assert_eq!(admin.get(&first).await.code, 404);
 }
 

@@ -197,7 +197,7 @@ async fn finalizers_and_preconditions_hold_a_deletion() {
     let wrong = json!({"preconditions": {"uid": "another"}}).to_string();
     let status = admin.call(Method::DELETE, &target, "application/json", wrong).await.status();
     assert_eq!(status.0, 409);
-    assert!(status.2.contains("Precondition failed: UID in precondition: another"), "{}", status.2);
+    assert!(status.2.contains("the UID in the precondition (another)"), "{}", status.2);
     let marked = admin.delete(&target).await.ok();
     assert!(marked["metadata"]["deletionTimestamp"].is_string());
     let more = admin

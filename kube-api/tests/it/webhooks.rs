@@ -192,7 +192,7 @@ async fn nobody_is_asked_about_who_is_asked() {
     let deleted = admin.delete("/api/v1/namespaces/kube-system/serviceaccounts/none").await;
     assert_eq!(deleted.code, 404);
     let (code, _, message) =
-        admin.delete("/apis/scheduling.k8s.io/v1/priorityclasses/system-node-critical").await.status();
+        admin.delete("/apis/networking.k8s.io/v1/servicecidrs/kubernetes").await.status();
     assert_eq!(
         (code, message.as_str()),
         (400, "admission webhook \"no.example.com\" denied the request without explanation")

@@ -2,50 +2,30 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{ArgAction, Args};
 use examples::Failure;
-use kube_api::admission::PodSecurityConfig;
+use kube_api::admission::{AdmissionConfig, PodSecurityConfig};
 use kube_api::decode::{MediaType, decode};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Upstream's plugins that every server has here.
-const ON: [&str; 23] = [
-    "CertificateApproval",
-    "CertificateSigning",
-    "CertificateSubjectRestriction",
-    "ClusterTrustBundleAttest",
-    "DefaultIngressClass",
-    "DefaultStorageClass",
-    "DefaultTolerationSeconds",
-    "LimitRanger",
-    "MutatingAdmissionPolicy",
-    "MutatingAdmissionWebhook",
-    "NamespaceLifecycle",
-    "NodeRestriction",
-    "PersistentVolumeClaimResize",
-    "PodSecurity",
-    "PodTopologyLabels",
-    "Priority",
-    "ResourceQuota",
-    "RuntimeClass",
-    "ServiceAccount",
-    "StorageObjectInUseProtection",
-    "TaintNodesByCondition",
-    "ValidatingAdmissionPolicy",
-    "ValidatingAdmissionWebhook",
-];
-
 /// Which rules writes keep to beyond those of the cluster's objects.
 #[derive(Args)]
 pub(crate) struct AdmissionFlags {
-    /// Whether pods may have privileged containers. To forbid them, label namespaces with a pod security standard.
-    #[arg(long, default_value = "true", value_parser = ["true"], num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
-    allow_privileged: String,
-    /// Admission plugins to use. All that there are are on: upstream's defaults and NodeRestriction.
-    #[arg(long, value_delimiter = ',', value_name = "NAMES", value_parser = ON)]
+    /// Whether pods may have privileged containers.
+    #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    allow_privileged: bool,
+    /// Seconds that a pod stays on a node that is not ready, unless it says otherwise.
+    #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    default_not_ready_toleration_seconds: i64,
+    /// The same for a node that cannot be reached.
+    #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    default_unreachable_toleration_seconds: i64,
+    /// Admission plugins beside upstream's defaults and NodeRestriction: AlwaysPullImages, DenyServiceExternalIPs, ExtendedResourceToleration,
+    /// LimitPodHardAntiAffinityTopology.
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     enable_admission_plugins: Vec<String>,
-    /// Admission plugins to turn off. None can be: they stay on, with a warning.
+    /// Admission plugins to turn off.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     disable_admission_plugins: Vec<String>,
     /// An AdmissionConfiguration; PodSecurity is the plugin that can be configured.
@@ -92,14 +72,21 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Failure> {
 }
 
 impl AdmissionFlags {
+    pub(crate) fn config(&self) -> AdmissionConfig {
+        let mut config = AdmissionConfig::default();
+        config.enable.clone_from(&self.enable_admission_plugins);
+        config.disable.clone_from(&self.disable_admission_plugins);
+        config.allow_privileged = self.allow_privileged;
+        config.not_ready_seconds = self.default_not_ready_toleration_seconds;
+        config.unreachable_seconds = self.default_unreachable_toleration_seconds;
+        config
+    }
+
     /// The standards that pods keep to.
     ///
     /// # Errors
     /// What is wrong with the file, and plugins in it that are not there: what they forbid would be allowed.
     pub(crate) fn pod_security(&self) -> Result<PodSecurityConfig, Failure> {
-        for name in &self.disable_admission_plugins {
-            tracing::warn!(%name, "an admission plugin cannot be disabled and stays on");
-        }
         let mut standards = PodSecurityConfig::default();
         let Some(path) = &self.admission_control_config_file else { return Ok(standards) };
         for Plugin { name, path: at, configuration } in read::<Configuration>(path)?.plugins {

@@ -24,6 +24,7 @@ use kube_store::{MemoryStore, Store};
 
 use super::admission::AdmissionFlags;
 use super::endpoints::EndpointFlags;
+use super::features::FeatureFlags;
 use super::ignored;
 
 /// Serves the Kubernetes API. Certificates are made by `cluster`, `kubeadm` or any other tool.
@@ -62,9 +63,14 @@ pub(crate) struct Flags {
     /// The key that signs service account tokens, PEM [default: one made for this run].
     #[arg(long, value_name = "FILE")]
     service_account_signing_key_file: Option<PathBuf>,
-    /// Address range of Services.
-    #[arg(long, default_value = "10.96.0.0/12", value_name = "CIDR")]
-    service_cluster_ip_range: IpNet,
+    /// Address range of Services; for dual stack one of each IP family, the usual one first.
+    #[arg(long, default_value = "10.96.0.0/12", value_delimiter = ',', value_name = "CIDRS")]
+    service_cluster_ip_range: Vec<IpNet>,
+    #[command(flatten)]
+    pub(crate) features: FeatureFlags,
+    /// Whether webhooks and aggregated servers are dialled at their endpoints, as a machine without kube-proxy has to.
+    #[arg(long, value_name = "BOOL", default_value_t = false, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    enable_aggregator_routing: bool,
     /// Ports of nodes that Services may have.
     #[arg(long, default_value = "30000-32767", value_parser = ports, value_name = "FIRST-LAST")]
     service_node_port_range: RangeInclusive<u16>,
@@ -183,8 +189,14 @@ impl Flags {
     }
 
     pub(crate) fn config(&self) -> Result<Config, Failure> {
+        let ([service_cidr] | [service_cidr, _]) = self.service_cluster_ip_range[..] else {
+            return Err("--service-cluster-ip-range must not contain more than two entries".into());
+        };
         Ok(Config {
-            service_cidr: self.service_cluster_ip_range,
+            service_cidr,
+            secondary_service_cidr: self.service_cluster_ip_range.get(1).copied(),
+            dial_endpoints: self.enable_aggregator_routing,
+            cbor: self.features.cbor()?,
             advertise_address: self.advertise_address.unwrap_or_else(machine::node_ip),
             advertise_port: self.secure_port,
             issuer: self.users.issuer(),

@@ -17,15 +17,12 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("coordinated-leadership-retry-period", LEADERS),
     ("cors-allowed-origins", "pages of other sites are never let in"),
     ("debug-socket-path", PROFILING),
-    ("default-not-ready-toleration-seconds", TOLERATIONS),
-    ("default-unreachable-toleration-seconds", TOLERATIONS),
     ("delete-collection-workers", "collections are deleted as fast as the store writes"),
     ("disable-http2-serving", "clients choose between HTTP/1.1 and HTTP/2"),
     ("disabled-metrics", METRICS),
     ("egress-selector-config-file", "other servers are called directly"),
     ("emulated-version", VERSION),
     ("emulation-forward-compatible", VERSION),
-    ("enable-aggregator-routing", "aggregated servers are reached at the address of their Service"),
     ("enable-garbage-collector", "finalizers are always kept for it"),
     ("enable-logs-handler", "no files of this machine are served"),
     ("etcd-count-metric-poll-period", "what is stored is counted when metrics are read"),
@@ -34,7 +31,6 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("etcd-readycheck-timeout", HEALTH),
     ("etcd-servers-overrides", "all objects are in one store"),
     ("external-hostname", "no document names this server"),
-    ("feature-gates", "what is stable or on by default is there, and nothing else"),
     ("goaway-chance", "connections stay where they are"),
     ("kubelet-timeout", "agents of nodes have 30 seconds to take a connection"),
     ("kubernetes-service-node-port", "the Service kubernetes has a cluster address alone"),
@@ -53,7 +49,6 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("permit-address-sharing", "it always is"),
     ("permit-port-sharing", "one server has the port"),
     ("profiling", PROFILING),
-    ("runtime-config", "what is served by default is served, and nothing else"),
     ("runtime-config-emulation-forward-compatible", VERSION),
     ("service-account-lookup", "accounts, pods and Secrets of tokens are always looked up"),
     ("service-account-signing-endpoint", "tokens are signed with --service-account-signing-key-file"),
@@ -77,5 +72,4 @@ const LOGS: &str = "logs are lines of text on stderr, chosen by --v or RUST_LOG"
 const METRICS: &str = "there is one set of metrics";
 const PEERS: &str = "servers do not call each other";
 const PROFILING: &str = "there is no profiler over HTTP";
-const TOLERATIONS: &str = "pods stay for 300 seconds on a node that fails, unless they say otherwise";
 const VERSION: &str = "there is one version";

@@ -2,6 +2,7 @@
 
 mod admission;
 mod endpoints;
+mod features;
 mod flags;
 mod ignored;
 
@@ -48,7 +49,8 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
-    let mut builder = ApiServer::builder(flags.store().await?).config(flags.config()?);
+    let mut builder =
+        ApiServer::builder(flags.store().await?).config(flags.config()?).kinds(flags.features.kinds()?);
     if let Some(nodes) = flags.nodes()? {
         builder = builder.node_connector(Arc::new(nodes));
     }
@@ -62,7 +64,8 @@ async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
     builder = flags.encryption.apply(builder).await?;
     let (config, tls) = flags.serving()?;
     builder = flags.aggregation(builder, &config)?;
-    builder = builder.pod_security(flags.admission.pod_security()?);
+    builder =
+        builder.pod_security(flags.admission.pod_security()?).admission_config(flags.admission.config());
     builder = builder.endpoint_reconciler(flags.endpoints.reconciler());
     let (builder, steps) = flags.deciders.apply(builder)?;
     let api = builder.authentication(flags.users.authentication(&steps)?).build().await?;

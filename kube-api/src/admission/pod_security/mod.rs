@@ -1,7 +1,7 @@
 //! PodSecurity: pods keep to the standard that their namespace names.
 //!
 //! A namespace's labels name up to three standards. What a pod does beyond the first is refused, beyond the third its author is warned,
-//! and so is who creates what makes such pods. The second is for audit, and is checked to be one, no more.
+//! and so is who creates what makes such pods. What goes beyond the second stands in the audit log.
 
 mod baseline;
 mod containers;
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::{Admission, Lookup, Operation, Review, namespace};
+use super::{Admission, Lookup, Operation, Review, namespace, notes};
 use crate::error::{Error, Result};
 use crate::object::{meta, text};
 use containers::Pod;
@@ -77,6 +77,15 @@ fn concern(review: &Review<'_>) -> Option<Concern> {
     template.map(|(.., pointer)| Concern::Template(pointer))
 }
 
+/// Where the object of a write describes a pod, as a JSON pointer.
+pub(super) fn pod_place(review: &Review<'_>) -> Option<&'static str> {
+    match concern(review)? {
+        Concern::Namespace => None,
+        Concern::Pod => Some(""),
+        Concern::Template(pointer) => Some(pointer),
+    }
+}
+
 #[async_trait]
 impl Admission for PodSecurity {
     fn handles(&self, review: &Review<'_>) -> bool {
@@ -91,19 +100,26 @@ impl Admission for PodSecurity {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
-        match concern(review) {
-            Some(Concern::Namespace) => self.labels(review, object, old),
-            Some(Concern::Pod) if old.is_none_or(|old| is_significant(object, old)) => {
-                let Some(policy) = self.policy(review, object, lookup).await? else { return Ok(()) };
-                let violations = policy.enforce.violations(&Pod::new(object));
-                if violations.is_empty() {
-                    return Ok(());
-                }
-                let detail = format!("violates PodSecurity \"{}\": {}", policy.enforce, details(&violations));
-                Err(Error::forbidden(review.target(), detail))
-            }
-            _ => Ok(()),
+        let Some(place) = pod_place(review) else { return self.labels(review, object, old) };
+        let (is_pod, pod) = (place.is_empty(), object.pointer(place).unwrap_or_default());
+        if is_pod && old.is_some_and(|old| !is_significant(pod, old)) {
+            return Ok(());
         }
+        let Some(policy) = self.policy(review, pod, lookup).await? else { return Ok(()) };
+        let pod = Pod::new(pod);
+        if let Some(found) = violated(policy.audit, &pod) {
+            note("audit-violations", format!("would violate {found}"));
+        }
+        if is_pod {
+            note("enforce-policy", policy.enforce.to_string());
+            if let Some(found) = violated(policy.enforce, &pod) {
+                return Err(Error::forbidden(review.target(), format!("violates {found}")));
+            }
+        }
+        violated(policy.warn, &pod)
+            .into_iter()
+            .for_each(|found| notes::warn(format!("would violate {found}")));
+        Ok(())
     }
 
     async fn warnings(
@@ -113,19 +129,18 @@ impl Admission for PodSecurity {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<Vec<String>> {
-        let pod = match concern(review) {
-            Some(Concern::Namespace) => return self.existing(object, old, lookup).await,
-            Some(Concern::Pod) if old.is_none_or(|old| is_significant(object, old)) => object,
-            Some(Concern::Template(pointer)) => object.pointer(pointer).unwrap_or(&Value::Null),
-            _ => return Ok(Vec::new()),
-        };
-        let Some(policy) = self.policy(review, pod, lookup).await? else { return Ok(Vec::new()) };
-        let violations = policy.warn.violations(&Pod::new(pod));
-        if violations.is_empty() {
-            return Ok(Vec::new());
-        }
-        Ok(vec![format!("would violate PodSecurity \"{}\": {}", policy.warn, details(&violations))])
+        if pod_place(review).is_some() { Ok(Vec::new()) } else { self.existing(object, old, lookup).await }
     }
+}
+
+/// The standard and what a pod does beyond it, if anything.
+fn violated(standard: Standard, pod: &Pod<'_>) -> Option<String> {
+    let violations = standard.violations(pod);
+    (!violations.is_empty()).then(|| format!("PodSecurity \"{standard}\": {}", details(&violations)))
+}
+
+fn note(key: &str, value: String) {
+    notes::annotate([standard::PREFIX, key].concat(), value);
 }
 
 /// What is wrong with a pod: in a few words, and where.
@@ -158,10 +173,13 @@ impl PodSecurity {
     /// The standards that a pod has to keep to; `None`: nobody asks.
     async fn policy(&self, review: &Review<'_>, pod: &Value, lookup: &dyn Lookup) -> Result<Option<Policy>> {
         let class = text(pod, "/spec/runtimeClassName");
-        let exempt = self.is_exempt(review.namespace)
-            || self.0.exempt_users.contains(&review.user.name)
-            || self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class);
-        if exempt {
+        let exemptions = [
+            ("namespace", self.is_exempt(review.namespace)),
+            ("user", self.0.exempt_users.contains(&review.user.name)),
+            ("runtimeClass", self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class)),
+        ];
+        if let Some((reason, _)) = exemptions.into_iter().find(|(_, holds)| *holds) {
+            note("exempt", reason.to_owned());
             return Ok(None);
         }
         let namespace = namespace::read(review.namespace, lookup).await?;

@@ -70,15 +70,20 @@ pub(super) struct Policy {
     pub(super) warn: Standard,
 }
 
-const PREFIX: &str = "pod-security.kubernetes.io/";
+pub(super) const PREFIX: &str = "pod-security.kubernetes.io/";
 
 impl Policy {
     /// The policy of a namespace, and what is wrong with its labels.
     pub(super) fn of(defaults: &BTreeMap<String, String>, namespace: &Value) -> (Self, Vec<FieldError>) {
         let none = Standard { level: Level::Privileged, version: LATEST };
         let mut policy = Self { enforce: none, audit: none, warn: none };
+        let labels = &namespace["metadata"]["labels"];
+        if defaults.is_empty()
+            && !labels.as_object().into_iter().flatten().any(|(key, _)| key.starts_with(PREFIX))
+        {
+            return (policy, Vec::new());
+        }
         policy.read(|label| defaults.get(label).map(String::as_str));
-        let labels = namespace.pointer("/metadata/labels").unwrap_or(&Value::Null);
         let errors = policy.read(|label| labels.get(label).and_then(Value::as_str));
         (policy, errors)
     }

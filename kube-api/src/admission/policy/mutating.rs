@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::super::expression::{BUDGET, Data, evaluated};
 use super::super::matching::{Matched, Write};
 use super::super::webhook::is_exempt;
-use super::super::{Admission, Lookup, Review, action, notes, reshaped};
+use super::super::{Admission, Lookup, Review, action, notes};
 use super::mutation::Mutations;
 use super::{Binding, Policies, Policy};
 use crate::error::{Error, Result};
@@ -112,7 +112,6 @@ impl MutatingPolicies {
         mut data: Data,
         mut object: Value,
     ) -> Result<Value, String> {
-        let own = write.review.kind;
         let text = |error: Error| error.to_string();
         data.object = matched.convert(write, Some(&object)).await.map_err(text)?;
         let (authorizer, user) = (&*self.0.authorizer, write.review.user);
@@ -123,9 +122,9 @@ impl MutatingPolicies {
             let patch =
                 evaluated(authorizer, user, &policy.environment, &data, BUDGET, |run| mutation.patch(run))
                     .await??;
-            let patched = mutation.apply(matched.kind(own), &data.object, &patch)?;
+            let patched = mutation.apply(&matched.schema(write), &data.object, &patch)?;
             if patched != data.object {
-                object = reshaped(own, matched.restore(write, patched).await.map_err(text)?)?;
+                object = matched.restore(write, patched).await.map_err(text)?;
                 data.object = matched.convert(write, Some(&object)).await.map_err(text)?;
             }
         }

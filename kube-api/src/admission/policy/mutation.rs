@@ -4,9 +4,9 @@ use kube_api_cel::{Environment, Value as Cel};
 use serde_json::Value;
 
 use super::super::expression::{Compiled, Evaluation, Stop, compile};
-use crate::kinds::Kind;
 use crate::object::text;
-use crate::patch::{PatchError, json_patch, strategic_merge};
+use crate::patch::{PatchError, json_patch};
+use crate::schema::SchemaRef;
 
 /// The mutations of a policy, in their order, and whether it wants to see what others change after it.
 #[derive(Debug)]
@@ -52,9 +52,9 @@ impl Mutation {
     }
 
     /// What the patch makes of the object. A patch of which a test fails changes nothing.
-    pub(super) fn apply(&self, kind: &Kind, object: &Value, patch: &Value) -> Result<Value, String> {
+    pub(super) fn apply(&self, schema: &SchemaRef, object: &Value, patch: &Value) -> Result<Value, String> {
         if !self.is_json_patch {
-            let patched = strategic_merge(object, patch, &kind.schema);
+            let patched = crate::apply::overlay(object, patch, schema);
             return patched.map_err(|error| format!("error applying patch: {error}"));
         }
         let mut patched = object.clone();

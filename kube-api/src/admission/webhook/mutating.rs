@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::super::matching::{Matched, Write};
-use super::super::{Admission, Lookup, Review, action, notes, reshaped};
+use super::super::{Admission, Lookup, Review, action, notes};
 use super::call::Trouble;
 use super::{Asking, Hook, is_exempt};
 use crate::error::{Error, Result};
@@ -99,7 +99,6 @@ impl MutatingWebhooks {
 
 /// What a webhook makes of the object, if it changes it.
 async fn one(hook: &Hook, matched: &Matched, write: &Write<'_>, place: usize) -> Result<Option<Value>> {
-    let own = write.review.kind;
     let before = matched.convert(write, write.object).await?;
     let answer = match hook.ask(write, matched, before.clone(), true).await {
         Ok(answer) => answer,
@@ -115,6 +114,5 @@ async fn one(hook: &Hook, matched: &Matched, write: &Write<'_>, place: usize) ->
     if after == before {
         return Ok(None);
     }
-    let after = matched.restore(write, after).await?;
-    reshaped(own, after).map(Some).map_err(Error::internal)
+    matched.restore(write, after).await.map(Some)
 }

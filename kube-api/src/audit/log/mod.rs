@@ -93,13 +93,14 @@ impl LogConfig {
 /// If the file cannot be opened or written, or the settings make no sense.
 pub fn log(config: LogConfig) -> io::Result<Arc<dyn AuditSink>> {
     config.delivery.validate().map_err(io::Error::other)?;
-    let (sender, jobs) = mpsc::channel(MOST);
+    let ((sender, jobs), (gathered, due)) = (mpsc::channel(MOST), mpsc::channel(1));
     let writer: Box<dyn Write + Send> = if config.path.as_os_str() == "-" {
         Box::new(io::stdout())
     } else {
         Box::new(LogFile::open(&config)?)
     };
-    std::thread::Builder::new().name("audit-log".to_owned()).spawn(move || write(writer, jobs))?;
+    std::thread::Builder::new().name("audit-log".to_owned()).spawn(move || write(writer, due))?;
+    tokio::spawn(gather(jobs, gathered));
     Ok(Arc::new(Channel::new(Arc::new(Log { format: config.format, sender }), &config.delivery)))
 }
 
@@ -136,16 +137,19 @@ impl Outlet for Log {
     }
 }
 
-/// Writes until nobody is left who could send something. A disk that hangs keeps this thread and nobody else; what has come meanwhile is
-/// written in one go.
-fn write(mut writer: Box<dyn Write + Send>, mut jobs: mpsc::Receiver<Job>) {
-    while let Some(first) = jobs.blocking_recv() {
-        let mut due = vec![first];
-        while due.len() < MOST
-            && let Ok(next) = jobs.try_recv()
-        {
-            due.push(next);
-        }
+/// Lets the requests that can run add their lines first: to wake a thread for each costs more than the line does.
+async fn gather(mut jobs: mpsc::Receiver<Job>, gathered: mpsc::Sender<Vec<Job>>) {
+    while let (Some(first), Ok(place)) = (jobs.recv().await, gathered.reserve().await) {
+        tokio::task::yield_now().await;
+        place.send(
+            std::iter::once(first).chain(std::iter::from_fn(|| jobs.try_recv().ok()).take(MOST)).collect(),
+        );
+    }
+}
+
+/// Writes until nobody is left who could send something. A disk that hangs keeps this thread and nobody else.
+fn write(mut writer: Box<dyn Write + Send>, mut jobs: mpsc::Receiver<Vec<Job>>) {
+    while let Some(due) = jobs.blocking_recv() {
         let lines = due.iter().flat_map(|(lines, _)| lines);
         let text: Vec<u8> = lines.flat_map(|line| [line.as_ref(), b"\n"]).collect::<Vec<_>>().concat();
         let result = writer.write_all(&text).and_then(|()| writer.flush()).map_err(|error| error.to_string());

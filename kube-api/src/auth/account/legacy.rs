@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::{Accepted, Tokens, account, bound};
-use crate::auth::TokenOwner;
 use crate::auth::bearer::data;
+use crate::auth::{TokenOwner, User};
 use crate::error::Result;
-use crate::object::text;
-use crate::registry::Registry;
+use crate::kinds::Part;
+use crate::object::{meta, text};
+use crate::registry::{PatchType, Registry, Subject};
 use crate::token::{Bound, Kubernetes, Signed, TokenError};
 
 pub(super) const ISSUER: &str = "kubernetes/serviceaccount";
+const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "/metadata/labels/kubernetes.io~1legacy-token-invalid-since";
 
 #[derive(Debug, Deserialize)]
@@ -46,8 +49,8 @@ impl Tokens {
             return Ok(Err(TokenError::Audience));
         }
         let secret = registry.lookup("", "secrets", &claims.namespace, &claims.secret).await?;
-        let copy = secret.filter(|secret| text(secret, INVALID_SINCE).is_empty());
-        let copy = copy.and_then(|secret| data(&secret, "token"));
+        let secret = secret.unwrap_or_default();
+        let copy = data(&secret, "token");
         let bound = Kubernetes {
             namespace: claims.namespace,
             serviceaccount: Bound { name: claims.name, uid: claims.uid },
@@ -57,8 +60,26 @@ impl Tokens {
         if copy.as_deref() != Some(token) || !bound::is_alive(&bound, registry).await? {
             return Ok(Err(TokenError::Bound));
         }
+        if let Err(error) = Box::pin(note_use(registry, &secret)).await {
+            tracing::warn!(%error, secret = claims.secret, "the use of a token cannot be noted in its Secret");
+        }
+        if !text(&secret, INVALID_SINCE).is_empty() {
+            return Ok(Err(TokenError::Bound));
+        }
         let owner = TokenOwner::new(account(&bound.namespace, &bound.serviceaccount)).with_audiences(shared);
         let note = ("authentication.k8s.io/legacy-token".to_owned(), owner.user.name.clone());
         Ok(Ok(Some(Accepted { owner, notes: BTreeMap::from([note]) })))
     }
+}
+
+/// Writes the day into the Secret, so that no controller takes its token for unused.
+async fn note_use(registry: &Registry, secret: &Value) -> Result<()> {
+    let today = registry.config.clock.now().strftime("%Y-%m-%d").to_string();
+    if secret["metadata"]["labels"][LAST_USED] == today {
+        return Ok(());
+    }
+    let kind = registry.kind("", "v1", "secrets")?;
+    let subject = Subject::new(&kind, meta(secret, "namespace"), meta(secret, "name"), User::server());
+    let patch = (PatchType::Merge, json!({"metadata": {"labels": {LAST_USED: today}}}).to_string().into());
+    registry.patch(&subject, Part::Whole, patch, &crate::bootstrap::options()?).await.map(drop)
 }

@@ -3,6 +3,7 @@
 mod bound;
 mod discovery;
 mod legacy;
+mod verified;
 
 use std::collections::BTreeMap;
 
@@ -21,6 +22,7 @@ pub(crate) struct Tokens {
     /// Who signs new tokens, if this server does.
     pub(crate) signer: Option<Signer>,
     keys: Vec<PublicKey>,
+    verified: verified::Verified,
     issuers: Vec<String>,
     /// The server's own audiences.
     pub(crate) audiences: Vec<String>,
@@ -55,7 +57,14 @@ impl Tokens {
         keys.extend(own);
         let issuers = [std::slice::from_ref(&config.issuer), &settings.issuers].concat();
         let audiences = config.audiences.clone();
-        Ok((!keys.is_empty()).then_some(Self { signer, keys, issuers, audiences, settings }))
+        Ok((!keys.is_empty()).then_some(Self {
+            signer,
+            keys,
+            verified: Default::default(),
+            issuers,
+            audiences,
+            settings,
+        }))
     }
 
     /// Whose a token is. `None`: it is no service account's.
@@ -71,7 +80,7 @@ impl Tokens {
         if !is_legacy && !self.issuers.contains(&issuer) {
             return Ok(Ok(None));
         }
-        if !self.keys.iter().any(|key| signed.is_by(key)) {
+        if !self.verified.check(token, || self.keys.iter().any(|key| signed.is_by(key))) {
             return Ok(Err(TokenError::Signature));
         }
         if is_legacy {

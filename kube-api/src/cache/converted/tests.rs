@@ -52,7 +52,10 @@ async fn a_converter_that_fails_stops_nobody_else_and_goes_on_where_it_was() {
     let (config, stop) = (Config::default(), CancellationToken::new());
     let stored = Arc::new(Kind { version: "v1".into(), ..kind.clone() });
     let first = Cache::start(stored, "/x/".into(), Arc::clone(&store), &config, stop.clone());
-    let with = (Arc::clone(&labels) as Arc<dyn Converter>, Arc::new(Services::new(Arc::clone(&store))));
+    let with = (
+        Arc::clone(&labels) as Arc<dyn Converter>,
+        Arc::new(Services::new(Arc::clone(&store), &Config::default())),
+    );
     let cache = first.converted(&kind, with, &config, stop.clone());
     let put = async |name: &str| {
         let object = format!(r#"{{"kind":"ConfigMap","apiVersion":"v1","metadata":{{"name":"{name}"}}}}"#);

@@ -49,6 +49,7 @@ const EXPIRE: Names = &[("", "Event"), ("events.k8s.io", "Event")];
 /// Their objects go first.
 const CLEANED_UP: Names = &[("apiextensions.k8s.io", "CustomResourceDefinition")];
 const ADDRESSED: Names = &[("", "Service")];
+const ORPHANING: Names = &[("", "ReplicationController"), ("batch", "Job")];
 const SPEC_FINALIZERS: Names = &[("", "Namespace")];
 
 pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
@@ -63,6 +64,7 @@ pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
         returns_deleted: is_in(RETURNED),
         spec_finalizers: is_in(SPEC_FINALIZERS),
         has_addresses: is_in(ADDRESSED),
+        orphans: is_in(ORPHANING),
         cleanup: is_in(CLEANED_UP).then_some(crate::custom::CLEANUP),
         ..Lifecycle::DEFAULT
     }

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use serde_json::Value;
 
 use crate::error::{Error, Result};
+use crate::field::FieldError;
 use crate::object::text;
 use crate::request::{Query, RequestInfo};
 
@@ -23,6 +24,7 @@ pub(super) fn agent_path(info: &RequestInfo, pod: &Value, query: &Query<'_>) -> 
     let container = container(pod, name, query.text("container"))?;
     match info.subresource.as_str() {
         "log" => {
+            check_log(name, query)?;
             let names = [
                 "follow",
                 "previous",
@@ -57,6 +59,27 @@ pub(super) fn agent_path(info: &RequestInfo, pod: &Value, query: &Query<'_>) -> 
             Ok(path.trim_end_matches(['&', '?']).to_owned())
         }
     }
+}
+
+fn check_log(pod: &str, query: &Query<'_>) -> Result<()> {
+    let mut errors = Vec::new();
+    for (name, least, bound) in
+        [("tailLines", 0, "or equal to 0"), ("limitBytes", 1, "0"), ("sinceSeconds", 1, "0")]
+    {
+        let wrong = query.number(name)?.filter(|number| *number < least);
+        errors.extend(
+            wrong.map(|number| FieldError::invalid(name, number, format!("must be greater than {bound}"))),
+        );
+    }
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Invalid {
+        kind: "PodLogOptions".to_owned(),
+        group: String::new(),
+        name: pod.to_owned(),
+        errors,
+    })
 }
 
 fn with_query(mut path: String, query: &Query<'_>, names: &[&str]) -> String {

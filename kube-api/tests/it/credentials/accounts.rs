@@ -223,3 +223,28 @@ async fn a_review_says_for_whom_a_token_is() {
         assert_eq!(site.admin.post(&format!("{ACCOUNTS}/default/token"), request).await.code, code);
     }
 }
+
+#[tokio::test]
+async fn the_use_of_a_token_in_a_secret_is_noted() {
+    use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair};
+    let (Site { admin, key }, random) =
+        (Site::start(Authentication::default()).await, ring::rand::SystemRandom::new());
+    let uid = admin.get(&format!("{ACCOUNTS}/default")).await.ok()["metadata"]["uid"].take();
+    let of = |key: &str| format!("kubernetes.io/serviceaccount/{key}");
+    let claims = json!({
+        "iss": "kubernetes/serviceaccount", of("namespace"): "default", of("secret.name"): "s",
+        of("service-account.name"): "default", of("service-account.uid"): uid,
+    });
+    let text =
+        [json!({"alg": "ES256"}), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let key = EcdsaKeyPair::from_pkcs8(&ES256, &key.serialize_der(), &random).unwrap();
+    let token = format!("{text}.{}", URL_SAFE_NO_PAD.encode(key.sign(&random, text.as_bytes()).unwrap()));
+    let secrets = "/api/v1/namespaces/default/secrets";
+    admin.post(secrets, json!({"metadata": {"name": "s"}, "stringData": {"token": token}})).await.ok();
+    whoami(&admin.server, &token).await.ok();
+    let labels = admin.get(&format!("{secrets}/s")).await.ok()["metadata"]["labels"].take();
+    let tracking =
+        "/api/v1/namespaces/kube-system/configmaps/kube-apiserver-legacy-service-account-token-tracking";
+    let since = admin.get(tracking).await.ok()["data"]["since"].take();
+    assert!(labels["kubernetes.io/legacy-token-last-used"].as_str().unwrap() >= since.as_str().unwrap());
+}

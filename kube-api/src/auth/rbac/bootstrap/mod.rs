@@ -40,7 +40,12 @@ pub(crate) async fn reconcile(registry: &Registry) -> Result<()> {
             stored.insert(key, object);
         }
     }
-    let writes = table::defaults().into_iter().filter_map(|made| {
+    // It may change everything, so it exists only where somebody wants migrations.
+    let migrates =
+        registry.catalog().resource("storagemigration.k8s.io", "storageversionmigrations").is_some();
+    let is_wanted =
+        |made: &Default| migrates || made.name != "system:controller:storage-version-migrator-controller";
+    let writes = table::defaults().into_iter().filter(is_wanted).filter_map(|made| {
         let key = (made.plural, made.namespace.clone(), made.name.clone());
         let change = match stored.get(&key) {
             Some(found) => change(found, &made.object)?,

@@ -9,7 +9,7 @@ use super::super::{GROUP, PolicyRule};
 /// holds for the role: `part-of=NAME` and `sum-of=NAME` for aggregation, and the subjects that it is bound to, `bound` alone for a binding
 /// without any. The binding is called like the role unless `as=NAME` says otherwise. The lines below are its rules: verbs, API groups
 /// (`core` has no name), resources and names; or verbs and paths.
-const TABLE: &str = include_str!("roles.txt");
+const TABLE: &str = crate::level::ROLES;
 
 /// One object that every cluster has.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Logs over a WebSocket, as browsers read them: a message for each piece, and nothing that the client says but its end means anything.
+//! Logs and watches over a WebSocket, as browsers read them: a message for each piece, and nothing that the client says but its end means anything.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -20,13 +20,31 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 use crate::body::Body;
 use crate::error::{Error, Result};
 
-/// The subprotocols, and whether they speak in text.
-const PROTOCOLS: [(&str, bool); 2] = [("binary.k8s.io", false), ("base64.binary.k8s.io", true)];
+/// Subprotocols, and how each makes a message of a piece. The first is also that of a client who names none.
+type Protocols = &'static [(&'static str, fn(Bytes) -> Message)];
+
+pub(super) const LOGS: Protocols = &[
+    ("binary.k8s.io", Message::Binary),
+    ("base64.binary.k8s.io", |piece| Message::text(BASE64_STANDARD.encode(piece))),
+];
+/// A watch is the same in whichever subprotocol: browsers name one only since they need it beside that of their token.
+pub(super) const WATCHES: Protocols = &[(ANY, event)];
+const ANY: &str = "*";
+
+/// JSON is text; an event in protobuf needs no length before it here.
+fn event(frame: Bytes) -> Message {
+    match frame.first() {
+        Some(b'{') => frame.clone().try_into().map_or(Message::Binary(frame), Message::Text),
+        Some(0) if frame.len() > 4 => Message::Binary(frame.slice(4..)),
+        _ => Message::Binary(frame),
+    }
+}
 
 /// A connection that becomes a WebSocket.
 pub(super) struct Socket {
     upgrade: OnUpgrade,
-    protocol: Option<(&'static str, bool)>,
+    protocol: Option<HeaderValue>,
+    message: fn(Bytes) -> Message,
     accept: HeaderValue,
 }
 
@@ -35,7 +53,7 @@ impl Socket {
     ///
     /// # Errors
     /// If something else than a WebSocket is wanted, or a subprotocol that is unknown.
-    pub(super) fn take(parts: &mut Parts) -> Result<Self> {
+    pub(super) fn take(parts: &mut Parts, protocols: Protocols) -> Result<Self> {
         let refused = |why: &str| Error::bad_request(format!("unable to upgrade: {why}"));
         let headers = &mut parts.headers;
         let is = |headers: &HeaderMap, name, value: &str| {
@@ -48,34 +66,33 @@ impl Socket {
         let key = key.ok_or_else(|| refused("expected a WebSocket of version 13"))?;
         let offered = headers.remove(SEC_WEBSOCKET_PROTOCOL);
         let offered = offered.as_ref().and_then(|offered| offered.to_str().ok()).unwrap_or_default();
-        let mut names = offered.split(',').map(str::trim);
-        let protocol = names.find_map(|name| PROTOCOLS.into_iter().find(|(known, _)| *known == name));
-        if protocol.is_none() && !offered.is_empty() {
-            return Err(refused("expected one of the subprotocols binary.k8s.io, base64.binary.k8s.io"));
-        }
+        let mut names =
+            offered.split(',').map(str::trim).filter(|name| !name.starts_with("base64url.bearer."));
+        let find =
+            |name: &str| protocols.iter().find(|(known, _)| name.is_empty() || [name, ANY].contains(known));
+        let Some((name, message)) = names.find_map(|name| Some((name, find(name)?.1))) else {
+            let known: Vec<&str> = protocols.iter().map(|(name, _)| *name).collect();
+            return Err(refused(&format!("expected one of the subprotocols {}", known.join(", "))));
+        };
+        let protocol = HeaderValue::from_str(name).ok().filter(|name| !name.is_empty());
         [UPGRADE, CONNECTION, SEC_WEBSOCKET_VERSION].iter().for_each(|name| _ = headers.remove(name));
         let upgrade = parts.extensions.remove::<OnUpgrade>();
         let upgrade = upgrade.ok_or_else(|| refused("this connection can't become something else"))?;
         let accept = HeaderValue::from_str(&derive_accept_key(key.as_bytes())).map_err(Error::internal)?;
-        Ok(Self { upgrade, protocol, accept })
+        Ok(Self { upgrade, protocol, message, accept })
     }
 
     /// Sends `pieces` once the client has taken the answer.
     pub(super) fn send(self, pieces: impl Stream<Item = Bytes> + Send + 'static) -> Response<Body> {
-        let is_text = self.protocol.is_some_and(|(_, is_text)| is_text);
-        let messages = pieces.map(move |piece| match is_text {
-            true => Message::text(BASE64_STANDARD.encode(piece)),
-            false => Message::Binary(piece),
-        });
-        tokio::spawn(carry(self.upgrade, messages));
+        tokio::spawn(carry(self.upgrade, pieces.map(self.message)));
         let mut answer = Response::new(Body::empty());
         *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         let headers = answer.headers_mut();
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
         headers.insert(SEC_WEBSOCKET_ACCEPT, self.accept);
-        if let Some((name, _)) = self.protocol {
-            headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(name));
+        if let Some(name) = self.protocol {
+            headers.insert(SEC_WEBSOCKET_PROTOCOL, name);
         }
         answer
     }

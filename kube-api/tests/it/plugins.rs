@@ -1,0 +1,130 @@
+//! Which steps of admission a server has, and where.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kube_api::admission::{Admission, AdmissionConfig, AuditAnnotations, Lookup, Operation, Review};
+use kube_api::{ApiServer, Builder, Result, User};
+use kube_store::MemoryStore;
+use serde_json::{Value, json};
+
+use crate::raw::{Admin, admin};
+
+const NAMESPACE: &str = "/api/v1/namespaces/default";
+const PODS: &str = "/api/v1/namespaces/default/pods";
+
+async fn built(with: impl FnOnce(Builder) -> Builder) -> Result<Admin> {
+    let server = with(ApiServer::builder(Arc::new(MemoryStore::new()))).build().await?;
+    Ok(Admin { service: server.as_user(User::admin()), server })
+}
+
+fn config(enable: &str, disable: &str) -> AdmissionConfig {
+    let mut config = AdmissionConfig::default();
+    [config.enable, config.disable] =
+        [enable, disable].map(|names| names.split_whitespace().map(Into::into).collect());
+    config
+}
+
+fn pod(mut spec: Value, mut container: Value) -> Value {
+    (container["name"], container["image"]) = ("c".into(), "i:1".into());
+    spec["containers"] = json!([container]);
+    json!({"metadata": {"name": "p"}, "spec": spec})
+}
+
+#[tokio::test]
+async fn a_bare_server_takes_a_pod_and_its_manifest_again() {
+    let admin = admin().await;
+    assert_eq!(admin.post(PODS, pod(json!({"serviceAccountName": "other"}), json!({}))).await.code, 403);
+    let made = admin.post(PODS, pod(json!({}), json!({}))).await.ok();
+    let again =
+        admin.put(&format!("{PODS}/p"), pod(json!({"serviceAccountName": "default"}), json!({}))).await.ok();
+    assert_eq!(again["spec"], made["spec"]);
+}
+
+#[derive(Debug)]
+struct Important;
+
+#[async_trait]
+impl Admission for Important {
+    fn handles(&self, review: &Review<'_>) -> bool {
+        review.is(Operation::Create, "", "pods")
+    }
+
+    async fn admit(&self, _: &Review<'_>, pod: &mut Value, _: Option<&Value>, _: &dyn Lookup) -> Result<()> {
+        pod["spec"]["priorityClassName"] = "system-cluster-critical".into();
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn an_own_step_stands_where_it_is_put() {
+    let before = |name| built(move |builder| builder.admission_before(name, Arc::new(Important)));
+    for (name, priority) in [("Priority", 2_000_000_000), ("ValidatingAdmissionPolicy", 0)] {
+        let made = before(name).await.unwrap().post(PODS, pod(json!({}), json!({}))).await.ok();
+        assert_eq!(made["spec"]["priority"], priority);
+    }
+    assert!(before("Nobody").await.err().unwrap().to_string().contains("LimitRanger, ServiceAccount"));
+}
+
+#[tokio::test]
+async fn plugins_are_turned_on_and_off() {
+    let on =
+        "AlwaysPullImages ExtendedResourceToleration LimitPodHardAntiAffinityTopology DenyServiceExternalIPs";
+    let mut settings = config(on, "DefaultTolerationSeconds ResourceQuota AlwaysDeny");
+    settings.allow_privileged = false;
+    let admin = built(|builder| builder.admission_config(settings)).await.unwrap();
+    let post = async |plural: &str, spec| {
+        admin
+            .post(&format!("{NAMESPACE}/{plural}"), json!({"metadata": {"name": "a"}, "spec": spec}))
+            .await
+            .code
+    };
+    assert_eq!(post("resourcequotas", json!({"hard": {"pods": "0"}})).await, 201);
+    assert_eq!(post("services", json!({"externalIPs": ["192.0.2.1"], "ports": [{"port": 1}]})).await, 403);
+    let apart = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]}});
+    assert_eq!(admin.post(PODS, pod(json!({"affinity": apart}), json!({}))).await.code, 403);
+    let refused =
+        admin.post(PODS, pod(json!({}), json!({"securityContext": {"privileged": true}}))).await.status().2;
+    assert!(
+        refused.ends_with(
+            " spec.containers[0].securityContext.privileged: Forbidden: disallowed by cluster policy"
+        ),
+        "{refused}"
+    );
+    let made =
+        admin.post(PODS, pod(json!({}), json!({"resources": {"limits": {"a.b/gpu": "1"}}}))).await.ok();
+    assert_eq!(made["spec"]["containers"][0]["imagePullPolicy"], "Always");
+    assert_eq!(
+        made["spec"]["tolerations"],
+        json!([{"key": "a.b/gpu", "operator": "Exists", "effect": "NoSchedule"}])
+    );
+    for (enable, disable) in [("Priority", "Priority"), ("PodNodeSelector", ""), ("", "NoEscalation")] {
+        assert!(config(enable, disable).validate().is_err(), "{enable} {disable}");
+    }
+}
+
+#[tokio::test]
+async fn priorities_come_from_classes_alone() {
+    let (admin, classes) = (admin().await, "/apis/scheduling.k8s.io/v1/priorityclasses");
+    for (name, code) in [("a", 201), ("b", 403)] {
+        let class = json!({"metadata": {"name": name}, "value": 1, "globalDefault": true, "preemptionPolicy": "Never"});
+        assert_eq!(admin.post(classes, class).await.code, code);
+    }
+    assert_eq!(
+        admin.post(PODS, pod(json!({"preemptionPolicy": "PreemptLowerPriority"}), json!({}))).await.code,
+        403
+    );
+    assert_eq!(admin.delete(&format!("{classes}/system-node-critical")).await.code, 403);
+}
+
+#[tokio::test]
+async fn the_audit_log_learns_what_a_standard_would_refuse() {
+    let admin = admin().await;
+    let labels = json!({"metadata": {"labels": {"pod-security.kubernetes.io/audit": "baseline"}}});
+    admin.patch(NAMESPACE, "merge-patch", labels).await.ok();
+    let body = pod(json!({"hostPID": true}), json!({})).to_string();
+    let made = admin.send(http::Request::post(PODS).body(body.into()).unwrap()).await;
+    let noted = &made.extensions().get::<AuditAnnotations>().unwrap().0["pod-security.kubernetes.io/audit-violations"];
+    assert_eq!(noted, "would violate PodSecurity \"baseline:latest\": host namespaces (hostPID=true)");
+    assert_eq!(made.status(), 201);
+}
