@@ -21,7 +21,7 @@ pub(crate) use inside::run;
 /// What to run beside a stock server.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// With a peer: only this workload (objects, list, watch, delay or start).
+    /// With a peer: only this workload (objects, list, watch, step, delay or start).
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
     /// With a peer: pairs of runs, one of each side; one more is run first and not counted.
@@ -51,8 +51,12 @@ async fn all(programs: &[Program], options: &Options) -> Result<Vec<Compared>, F
     let mut done = Vec::new();
     add(&mut done, "objects", objects::Objects, programs, options).await?;
     add(&mut done, "list", lists::Lists, programs, options).await?;
-    add(&mut done, "watch", watches::Watches { watchers: 5_000, writes: 20 }, programs, options).await?;
-    add(&mut done, "delay", watches::Watches { watchers: 16, writes: 500 }, programs, options).await?;
+    add(&mut done, "watch", watches::Watches { watchers: 5_000, writes: 100, lead: 100 }, programs, options)
+        .await?;
+    add(&mut done, "step", watches::Watches { watchers: 5_000, writes: 20, lead: 0 }, programs, options)
+        .await?;
+    add(&mut done, "delay", watches::Watches { watchers: 16, writes: 500, lead: 0 }, programs, options)
+        .await?;
     add(&mut done, "start", starts::Starts, programs, options).await?;
     if done.is_empty() { Err("there is no workload of that name".into()) } else { Ok(done) }
 }

@@ -17,16 +17,18 @@ const CLIENTS: usize = 16;
 pub(super) struct Lists;
 
 impl Workload<Program> for Lists {
-    type Ready = (Server, Connection);
+    /// With the MiB that the server had before the pods.
+    type Ready = (Server, Connection, f64);
 
     fn figures(&self) -> Vec<(String, Better)> {
-        let names = ["list-10000-ms", "list-10000-cpu-ms", "list-10000-rss-mib"];
+        let names = ["list-10000-ms", "list-10000-cpu-ms", "list-10000-rss-mib", "resident-per-100-bytes"];
         names.map(|name| (name.to_owned(), Better::Less)).into()
     }
 
     async fn prepare(&self, program: &Program) -> Result<Self::Ready, Failure> {
         let server = Server::start(program).await?;
         objects::account(&server).await?;
+        let before = machine::memory(server.pid(), "VmRSS")?;
         let worker = async |(worker, mut connection): (usize, Connection)| {
             for n in (worker..COUNT).step_by(CLIENTS) {
                 connection.call(Method::POST, PODS, "json", objects::pod(&format!("pod-{n}"))).await?;
@@ -36,19 +38,26 @@ impl Workload<Program> for Lists {
         let connections = server.client.several(CLIENTS).await?;
         futures::future::try_join_all(connections.into_iter().enumerate().map(worker)).await?;
         let connection = server.client.connect().await?;
-        Ok((server, connection))
+        Ok((server, connection, before))
     }
 
-    async fn sample(&self, (server, connection): &mut Self::Ready) -> Result<Vec<f64>, Failure> {
+    async fn sample(&self, (server, connection, before): &mut Self::Ready) -> Result<Vec<f64>, Failure> {
+        let (grown, mut size) = (machine::memory(server.pid(), "VmRSS")? - *before, 0.0);
         let (started, cpu) = (Instant::now(), server.cpu()?);
         for _ in 0..LISTS {
             let list = connection.call(Method::GET, PODS, "json", "").await?;
+            size = list.len() as f64 / f64::from(1 << 20);
             if list.len() < COUNT * 1_000 {
                 return Err(format!("a list of {} bytes", list.len()).into());
             }
         }
         let each = |seconds: f64| seconds * 1e3 / LISTS as f64;
         let cpu = each(server.cpu()? - cpu);
-        Ok(vec![each(started.elapsed().as_secs_f64()), cpu, machine::memory(server.pid(), "VmHWM")?])
+        Ok(vec![
+            each(started.elapsed().as_secs_f64()),
+            cpu,
+            machine::memory(server.pid(), "VmHWM")?,
+            100.0 * grown / size,
+        ])
     }
 }

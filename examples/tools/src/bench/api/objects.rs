@@ -11,7 +11,7 @@ use crate::Failure;
 use crate::store::compare::{Better, Workload};
 
 pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";
-const COUNT: usize = 1_600;
+const COUNT: usize = 3_200;
 const CLIENTS: usize = 16;
 const STEPS: [&str; 5] = ["create", "get", "update", "patch", "delete"];
 

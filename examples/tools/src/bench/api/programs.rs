@@ -15,6 +15,9 @@ use crate::store::machine;
 
 /// What both are called.
 pub(super) const NAME: &str = "kube-apiserver";
+/// One line with the metadata of each request.
+const AUDIT: &str =
+    "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\nrules: [{level: Metadata}]";
 /// How long a start may take.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -42,7 +45,7 @@ impl Program {
         }
         let key = format!("--service-account-key-file={}", pki.join("sa.pub").display());
         let issuer = "--service-account-issuer=https://kubernetes.default.svc.cluster.local";
-        let rest = ["--service-cluster-ip-range=10.96.0.0/12", "--authorization-mode=Node,RBAC", issuer];
+        let rest = ["--service-cluster-ip-range=10.96.0.0/12", issuer];
         rest.into_iter().map(str::to_owned).chain([key]).collect()
     }
 }
@@ -70,6 +73,9 @@ impl Server {
         pki.server("apiserver", NAME, &["localhost"], &[address.ip()])?;
         let admin = pki.client("admin", &Subject::new("admin").organization("system:masters"))?;
         let client = Client::new(address, &admin, pki.ca_pem())?;
+        std::fs::write(pki.dir().join("audit.yaml"), AUDIT)?;
+        // The election of the store, which is not measured, takes up to a second.
+        sleep(Duration::from_millis(1500)).await;
         machine::pin(machine::SERVERS)?;
         let started = Instant::now();
         let api = command(program, &store, address, pki.dir()).spawn();
@@ -132,10 +138,12 @@ fn command(program: &Program, store: &str, address: SocketAddr, pki: &Path) -> C
         "--advertise-address",
         "192.0.2.1",
     ]);
-    command.args(["--secure-port", &address.port().to_string()]);
+    command.args(["--authorization-mode=Node,RBAC", "--secure-port", &address.port().to_string()]);
     let files = [
         ("--tls-cert-file", "apiserver.crt"),
         ("--tls-private-key-file", "apiserver.key"),
+        ("--audit-policy-file", "audit.yaml"),
+        ("--audit-log-path", "audit.log"),
         ("--client-ca-file", "ca.crt"),
         ("--service-account-signing-key-file", "sa.key"),
     ];

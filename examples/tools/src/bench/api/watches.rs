@@ -18,6 +18,8 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub(super) struct Watches {
     pub(super) watchers: usize,
     pub(super) writes: usize,
+    /// How many writes the watchers may be behind the writer, who waits for them then.
+    pub(super) lead: usize,
 }
 
 pub(super) struct Ready {
@@ -32,7 +34,7 @@ impl Workload<Program> for Watches {
     type Ready = Ready;
 
     fn figures(&self) -> Vec<(String, Better)> {
-        let name = format!("watch-{}", self.watchers);
+        let name = format!("watch-{}-lead-{}", self.watchers, self.lead);
         let delay = (format!("{name}-delay-us"), Better::Less);
         vec![(format!("{name}-events"), Better::More), (format!("{name}-cpu-us"), Better::Less), delay]
     }
@@ -61,14 +63,13 @@ impl Workload<Program> for Watches {
         Ok(Ready { server, writer, seen, written: 1 })
     }
 
-    /// The next write follows when everybody has seen the last one.
     async fn sample(&self, ready: &mut Ready) -> Result<Vec<f64>, Failure> {
         let (started, cpu) = (Instant::now(), ready.server.cpu()?);
-        for _ in 0..self.writes {
+        for left in (0..self.writes).rev() {
             ready.written += 1;
             let patch = format!(r#"{{"data":{{"n":"{}"}}}}"#, ready.written);
             ready.writer.call(Method::PATCH, &format!("{MAPS}/map"), "merge-patch+json", patch).await?;
-            let wanted = ready.written * self.watchers;
+            let wanted = ready.written.saturating_sub(if left == 0 { 0 } else { self.lead }) * self.watchers;
             ready.seen.wait_for(|seen| *seen >= wanted).await?;
         }
         let (seconds, cpu) = (started.elapsed().as_secs_f64(), ready.server.cpu()? - cpu);
