@@ -14,9 +14,9 @@ use crate::seam::TerminalSize;
 
 pub(super) const STDOUT: u8 = 1;
 pub(super) const STDERR: u8 = 2;
-const STDIN: u8 = 0;
-const STATUS: u8 = 3;
-const RESIZE: u8 = 4;
+pub(super) const STDIN: u8 = 0;
+pub(super) const STATUS: u8 = 3;
+pub(super) const RESIZE: u8 = 4;
 const CLOSE: u8 = 255;
 
 /// The subprotocol a session speaks.
@@ -40,12 +40,12 @@ impl Protocol {
         Self::new("", 1, false),
     ];
 
-    /// What sessions are carried over.
-    pub(super) const SPOKEN: [Spoken; 6] = {
-        let mut spoken = [(Transport::WebSocket, ""); 6];
+    /// What sessions are carried over: all of them over a WebSocket, and one over SPDY.
+    pub(super) const SPOKEN: [Spoken; 7] = {
+        let mut spoken = [(Transport::Spdy, "v4.channel.k8s.io"); 7];
         let mut at = 0;
-        while at < spoken.len() {
-            spoken[at].1 = Self::ALL[at].name;
+        while at < Self::ALL.len() {
+            spoken[at] = (Transport::WebSocket, Self::ALL[at].name);
             at += 1;
         }
         spoken
@@ -106,7 +106,7 @@ impl Input {
     }
 }
 
-fn size(json: &[u8]) -> Option<TerminalSize> {
+pub(super) fn size(json: &[u8]) -> Option<TerminalSize> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Size {

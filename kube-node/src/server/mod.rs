@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `/healthz` | says `ok`; needs no rights |
 //! | `/containerLogs/NAMESPACE/POD/CONTAINER` | streams a log ([`crate::log::Query`]) |
-//! | `/exec/NAMESPACE/POD/CONTAINER` | runs a command over a WebSocket |
-//! | `/attach/NAMESPACE/POD/CONTAINER` | joins the main process's streams over a WebSocket |
+//! | `/exec/NAMESPACE/POD/CONTAINER` | runs a command, over SPDY or a WebSocket |
+//! | `/attach/NAMESPACE/POD/CONTAINER` | joins the main process's streams, over SPDY or a WebSocket |
 //! | `/portForward/NAMESPACE/POD` | connects to ports of the pod's loopback, over SPDY or a WebSocket |
 //! | `/stats/summary` | what the node, its pods, their containers and volumes use; with `only_cpu_and_memory=true` no more than that |
 //! | `/metrics/resource` | CPU and memory of the same as metrics, which autoscaling goes by |
@@ -25,7 +25,7 @@
 //! - the client may use the interface, and what it wants exists: rights and names come first;
 //! - `Connection` names `upgrade`, and `Upgrade` one protocol: `websocket`, by GET, of version 13 and with a key, or `SPDY/3.1`;
 //! - the request has no body;
-//! - the client offers a subprotocol that is spoken at that path: one of Kubernetes' channels over a WebSocket for commands;
+//! - the client offers a subprotocol that is spoken at that path: one of Kubernetes' channels over a WebSocket, or `v4.channel.k8s.io` over SPDY, for commands;
 //!   `portforward.k8s.io` over SPDY, or `v4.channel.k8s.io` over a WebSocket with `port` parameters, for ports. The first one offered wins.
 //!
 //! Any other answer to a request that asked for an upgrade closes the connection: what follows on it is never looked at.

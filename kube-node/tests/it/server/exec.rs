@@ -1,8 +1,10 @@
+use cri_client::streaming::spdy::Headers;
 use kube_node::runtime::fake::{Command, Script};
 use kube_node::seam::ExecOutput;
 use serde_json::json;
 
-use super::node::Node;
+use super::forward::{upgraded, whole};
+use super::node::{Node, within};
 
 const V4: &str = "v4.channel.k8s.io";
 const V5: &str = "v5.channel.k8s.io";
@@ -77,4 +79,21 @@ async fn attaching_lasts_as_long_as_the_container_and_ends_well() {
     node.runtime.exit(&node.app, 7);
     // With any other status `kubectl run --rm -i` takes it for a session that could not be had, and prints the log once more.
     assert_eq!(session.rest().await.1["status"], "Success");
+}
+
+#[tokio::test]
+async fn over_spdy_each_channel_is_a_stream() {
+    let node = Node::start(script()).await;
+    let session =
+        upgraded(&node, "/exec/default/web/app?command=fails&command=-x&tty=1&input=1&output=1", V4).await;
+    let open = async |kind| session.open(Headers::from([("streamType", kind)])).await.unwrap().split();
+    let (status, stdin) = (open("error").await.0, open("stdin").await.1);
+    let (mut stdout, resize) = (open("stdout").await.0, open("resize").await.1);
+    assert_eq!(within(stdout.next()).await.unwrap().unwrap(), "out\n");
+    resize.write("{\"Width\":80,\"Height\":24}\n").await.unwrap();
+    assert_eq!(within(stdout.next()).await.unwrap().unwrap(), "24 80\n");
+    stdin.write("typed").await.unwrap();
+    stdin.finish().await.unwrap();
+    assert_eq!(whole(stdout).await, "typed");
+    assert!(whole(status).await.contains("exit status 5"));
 }

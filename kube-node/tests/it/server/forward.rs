@@ -6,9 +6,15 @@ use super::node::{Node, api_server, within};
 
 /// A session as kubectl has it, after the upgrade.
 async fn session(node: &Node) -> Session {
+    upgraded(node, "/portForward/default/web", "portforward.k8s.io").await
+}
+
+pub(super) async fn upgraded(node: &Node, path: &str, protocol: &str) -> Session {
     let mut connection = node.connect(api_server());
-    let head = "POST /portForward/default/web HTTP/1.1\r\nhost: n\r\nconnection: Upgrade\r\nupgrade: SPDY/3.1\r\n\
-        x-stream-protocol-version: portforward.k8s.io\r\ncontent-length: 0\r\n\r\n";
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nhost: n\r\nconnection: Upgrade\r\nupgrade: SPDY/3.1\r\n\
+        x-stream-protocol-version: {protocol}\r\ncontent-length: 0\r\n\r\n"
+    );
     connection.write_all(head.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
     while !answer.ends_with(b"\r\n\r\n") {
@@ -16,7 +22,7 @@ async fn session(node: &Node) -> Session {
     }
     let answer = String::from_utf8(answer).unwrap().to_lowercase();
     assert!(answer.starts_with("http/1.1 101 ") && answer.contains("upgrade: spdy/3.1\r\n"), "{answer}");
-    assert!(answer.contains("x-stream-protocol-version: portforward.k8s.io\r\n"), "{answer}");
+    assert!(answer.contains(&format!("x-stream-protocol-version: {protocol}\r\n")), "{answer}");
     Session::client(connection)
 }
 
@@ -30,7 +36,7 @@ async fn connection(session: &Session, number: usize, port: u16) -> (Reader, Str
     (errors, session.open(headers("data")).await.unwrap())
 }
 
-async fn whole(mut reader: Reader) -> String {
+pub(super) async fn whole(mut reader: Reader) -> String {
     let mut all = Vec::new();
     while let Some(piece) = within(reader.next()).await.unwrap() {
         all.extend_from_slice(&piece);
