@@ -1,27 +1,30 @@
 //! The store behind etcd's API, as an API server and `etcdctl` ask for it: one member, as a program of its own or inside of another.
 //!
-//! `kube-store` has all of etcd's flags, and groups of members; this is what a control plane on one machine needs.
+//! `kube-store` has all of etcd's flags; this is what a control plane needs.
 
 mod flags;
+mod group;
 mod listen;
+mod origin;
+mod tls;
 
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use kube_api::pki::{Identity, Pki, Subject};
-use kube_store::{Config, EmbeddedStore, EtcdServer, Member, ServerConfig};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig as Tls};
+use kube_store::engine::LogEngine;
+use kube_store::raft::{RaftConfig, RaftStore};
+use kube_store::{EmbeddedStore, EtcdServer};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::state_dir::make_private;
 use crate::{Failure, roles};
 use flags::Flags;
+pub use group::GroupMember;
 pub use listen::{Place, listen};
+pub use origin::Origin;
+pub(crate) use tls::client_tls;
+pub use tls::{identity, mutual_tls, pki_dir};
 
 /// Requests of the API server are as large as its largest body, and a little more.
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
@@ -30,41 +33,33 @@ pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 pub fn main() -> ExitCode {
     match Flags::read() {
         Ok(flags) => roles::main(|shutdown| run(flags, shutdown)),
-        Err(error) => {
-            // Help is no failure.
-            let failed = error.use_stderr();
-            _ = error.print();
-            if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
-        }
+        Err(error) => crate::stock_flags::ended(&error),
     }
 }
 
 async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
-    let tls = flags.tls()?;
+    let (tls, (shown, showing)) = (flags.tls()?, flags.peer_tls()?.unzip());
     // Taken ports are told before the store is opened.
-    let mut places = Vec::new();
-    for url in &flags.listen_client_urls {
-        places.push(listen(url, tls.as_ref()).await?);
-    }
-    let mut pages = Vec::new();
-    for url in &flags.listen_metrics_urls {
-        pages.push(listen(url, tls.as_ref()).await?);
-    }
+    let places = listen_all(&flags.listen_client_urls, tls.as_ref()).await?;
+    let pages = listen_all(&flags.listen_metrics_urls, tls.as_ref()).await?;
+    let peers = listen_all(&flags.listen_peer_urls, shown.as_ref()).await?;
+    let clients = |server| async move { serve(&server, places, pages, shutdown).await };
     make_private(&flags.data_dir)?;
-    let config = Config {
-        max_request_bytes: flags.max_request_bytes,
-        quota_bytes: flags.quota_backend_bytes,
-        ..Config::default()
-    };
-    let store = Arc::new(EmbeddedStore::open(&flags.data_dir, config).await?);
-    let member = Member { name: flags.name, client_urls: flags.advertise_client_urls, peer_urls: Vec::new() };
-    let config = ServerConfig {
-        member,
-        max_request_bytes: flags.max_request_bytes,
-        quota_bytes: flags.quota_backend_bytes,
-        ..ServerConfig::default()
-    };
-    serve(&EtcdServer::with_config(store, config), places, pages, shutdown).await
+    let (dir, (store, config)) = (flags.data_dir.display(), flags.configs());
+    let engine = LogEngine::open(&flags.data_dir).map_err(|error| format!("{dir}: {error}"))?;
+    if !peers.is_empty() {
+        let raft = RaftConfig { store, ..RaftConfig::single() };
+        let member = GroupMember::open(engine, &flags.origin(), raft, showing).await?;
+        return member.run(config, peers, clients).await;
+    }
+    if RaftStore::identity(&engine)?.is_some() {
+        return Err(format!("{dir} holds a member of a group, which needs --listen-peer-urls").into());
+    }
+    clients(EtcdServer::with_config(Arc::new(EmbeddedStore::with_engine(engine, store).await?), config)).await
+}
+
+async fn listen_all(urls: &[String], tls: Option<&Arc<rustls::ServerConfig>>) -> Result<Vec<Place>, Failure> {
+    futures::future::try_join_all(urls.iter().map(|url| listen(url, tls))).await
 }
 
 /// Serves clients at `places`, and only health and metrics at `pages`, until `shutdown`.
@@ -96,51 +91,9 @@ pub async fn serve(
     Ok(())
 }
 
-/// What a server shows, and that it lets in nobody whom `ca_pem` does not vouch for.
-///
-/// # Errors
-/// If one of them is no certificate or key.
-pub fn mutual_tls(identity: &Identity, ca_pem: &str) -> Result<Arc<Tls>, Failure> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots(ca_pem)?.into(), provider.clone());
-    let chain =
-        CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes()).collect::<Result<Vec<_>, _>>()?;
-    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())?;
-    let mut config = Tls::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(verifier.build()?)
-        .with_single_cert(chain, key)?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
-}
-
-/// The authorities in a PEM text.
-pub(crate) fn roots(ca_pem: &str) -> Result<RootCertStore, Failure> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
-        roots.add(certificate?)?;
-    }
-    Ok(roots)
-}
-
-/// Where a cluster keeps the certificates of its store, which have an authority of their own: who may read the store reads every Secret.
-pub fn pki_dir(pki: &Path) -> PathBuf {
-    pki.join("etcd")
-}
-
-/// Certificate and key of this machine's member, under `kubeadm`'s names (`ca.crt`, `server.crt`, `server.key`), with their authority.
-///
-/// # Errors
-/// If they can't be made or kept.
-pub fn identity(pki: &Path, node: &str, ip: std::net::IpAddr) -> Result<(Identity, String), Failure> {
-    let pki = Pki::open(pki_dir(pki), jiff::Timestamp::now())?;
-    let subject = Subject::new(node).serving(&["localhost", node], &[[127, 0, 0, 1].into(), ip]);
-    Ok((pki.client("server", &subject.also_client())?, pki.ca_pem().to_owned()))
-}
-
 #[cfg(test)]
 mod tests {
-    use kube_store::{EtcdStore, MemoryStore, StoreExt};
+    use kube_store::{EtcdStore, Member, MemoryStore, StoreExt};
 
     use super::*;
 

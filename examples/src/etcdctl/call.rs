@@ -27,7 +27,7 @@ enum Place {
 }
 
 /// A member of the cluster.
-pub(super) struct Server {
+pub(crate) struct Server {
     /// As the user has written it.
     pub(super) url: String,
     place: Place,
@@ -36,7 +36,7 @@ pub(super) struct Server {
 
 impl Server {
     /// One without a scheme has TLS if there are certificates for it.
-    pub(super) fn new(url: &str, tls: Option<&Arc<ClientConfig>>) -> Result<Self, Failure> {
+    pub(crate) fn new(url: &str, tls: Option<&Arc<ClientConfig>>) -> Result<Self, Failure> {
         let (scheme, rest) = match url.split_once("://") {
             Some((scheme, rest)) => (scheme, rest),
             None if tls.is_some() => ("https", url),
@@ -60,7 +60,7 @@ impl Server {
     }
 
     /// Asks once, and returns the whole answer.
-    pub(super) async fn call(&self, method: &str, request: &Value) -> Result<Value, Failure> {
+    pub(crate) async fn call(&self, method: &str, request: &Value) -> Result<Value, Failure> {
         let answer = self.send(method, request).await?;
         Ok(serde_json::from_slice(&answer.into_body().collect().await?.to_bytes())?)
     }

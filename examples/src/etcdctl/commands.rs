@@ -30,6 +30,11 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
             let rows: Vec<_> = answer["members"].as_array().into_iter().flatten().map(member).collect();
             print(flags, &headings, &rows, &answer)
         }
+        Command::Member { command: Member::Remove { id } } => {
+            let answer = ask(flags, "cluster/member/remove", json!({"ID": id.to_string()})).await?;
+            println!("Member {id:16x} removed from cluster {:16x}", number(&answer["header"]["cluster_id"]));
+            Ok(())
+        }
         Command::Endpoint { command: Endpoint::Health } => health(flags).await,
         Command::Endpoint { command: Endpoint::Status } => status(flags).await,
         Command::Snapshot { command: Snapshot::Save { file } } => save(flags, file).await,

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use jiff::SignedDuration;
+use kube_api::pki::Identity;
 use rustls::ClientConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::call::Server;
 use crate::{Failure, etcd_member};
@@ -108,6 +107,11 @@ pub(super) struct Get {
 pub(super) enum Member {
     /// Lists them.
     List,
+    /// Takes one out, by the ID that the list shows.
+    Remove {
+        #[arg(value_parser = |id: &str| u64::from_str_radix(id, 16))]
+        id: u64,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -148,14 +152,11 @@ impl Flags {
     fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
         let file = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| variable(name).map(PathBuf::from));
         let Some(ca) = file(&self.cacert, "ETCDCTL_CACERT") else { return Ok(None) };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-        let builder = builder.with_root_certificates(etcd_member::roots(&read(&ca)?)?);
-        let shown = file(&self.cert, "ETCDCTL_CERT").zip(file(&self.key, "ETCDCTL_KEY"));
-        let Some((cert, key)) = shown else { return Ok(Some(Arc::new(builder.with_no_client_auth()))) };
-        let chain = CertificateDer::pem_slice_iter(read(&cert)?.as_bytes()).collect::<Result<Vec<_>, _>>()?;
-        let key = PrivateKeyDer::from_pem_slice(read(&key)?.as_bytes())?;
-        Ok(Some(Arc::new(builder.with_client_auth_cert(chain, key)?)))
+        let shown = match file(&self.cert, "ETCDCTL_CERT").zip(file(&self.key, "ETCDCTL_KEY")) {
+            Some((cert, key)) => Some(Identity { cert_pem: read(&cert)?, key_pem: read(&key)? }),
+            None => None,
+        };
+        Ok(Some(Arc::new(etcd_member::client_tls(shown.as_ref(), &read(&ca)?)?)))
     }
 }
 

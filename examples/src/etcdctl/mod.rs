@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
+pub(crate) use call::Server;
 use flags::Flags;
 pub use flags::PKI_VARIABLE;
 

@@ -10,7 +10,7 @@ mod tokens;
 mod value;
 
 pub(crate) use self::read::{Read, Refused, read, usage};
-pub(crate) use self::settings::{ClusterState, Engine, Settings};
+pub(crate) use self::settings::{Engine, Settings};
 pub(crate) use self::tokens::TokenFlags;
 pub(crate) use self::value::{Place, address};
 

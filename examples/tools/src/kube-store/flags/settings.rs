@@ -1,9 +1,9 @@
 //! What the flags set.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use examples::etcd_member::Origin;
 use kube_store::AutoCompaction;
 
 use super::tokens::TokenFlags;
@@ -250,7 +250,7 @@ impl Settings {
         self.tls.check()?;
         self.client_tls()?;
         self.peer_tls()?;
-        self.members().map(drop)
+        self.origin().named().map(drop)
     }
 
     /// Where the data is.
@@ -268,29 +268,15 @@ impl Settings {
             || self.initial_cluster.iter().any(|member| !member.starts_with(&format!("{}=", self.name)))
     }
 
-    /// The members that are named, with their URLs; this one is among them.
-    pub(crate) fn members(&self) -> Result<BTreeMap<String, Vec<String>>, String> {
-        let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for member in &self.initial_cluster {
-            let (name, url) = member.split_once('=').ok_or("--initial-cluster: expected NAME=URL")?;
-            members.entry(name.to_owned()).or_default().push(url.to_owned());
-        }
-        if members.is_empty() {
-            members.insert(self.name.clone(), self.initial_advertise_peer_urls.clone());
-        }
-        let own = members.get(&self.name).ok_or_else(|| {
-            format!("couldn't find local name {:?} in the initial cluster configuration", self.name)
-        })?;
-        let own_set: BTreeSet<&String> = own.iter().collect();
-        if own_set != self.initial_advertise_peer_urls.iter().collect() {
-            return Err(format!(
-                "--initial-cluster has {}={} but missing from --initial-advertise-peer-urls={}",
-                self.name,
-                own.join(","),
-                self.initial_advertise_peer_urls.join(",")
-            ));
-        }
-        Ok(members)
+    /// How this member comes into its group.
+    pub(crate) fn origin(&self) -> Origin {
+        let mut origin = Origin::default();
+        origin.name.clone_from(&self.name);
+        origin.peer_urls.clone_from(&self.initial_advertise_peer_urls);
+        origin.members.clone_from(&self.initial_cluster);
+        origin.token.clone_from(&self.initial_cluster_token);
+        origin.exists = self.initial_cluster_state == ClusterState::Existing;
+        origin
     }
 
     /// Where clients are told to reach this server.

@@ -4,7 +4,7 @@ use std::time::Duration;
 use kube_store::AutoCompaction;
 
 use super::read::variable;
-use super::settings::{CompactionMode, Settings};
+use super::settings::{ClusterState, CompactionMode, Settings};
 use super::tokens::TokenFlags;
 use super::*;
 
