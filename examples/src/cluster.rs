@@ -6,6 +6,7 @@ mod control_plane;
 mod demo_app;
 mod dns;
 mod flags;
+mod group;
 mod hosted;
 mod identities;
 mod ingress;
@@ -14,6 +15,7 @@ mod mesh;
 mod metrics;
 mod node;
 mod objects;
+mod record;
 mod reports;
 mod server;
 mod settings;
@@ -21,6 +23,9 @@ mod statics;
 mod store;
 mod summary;
 mod working;
+
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
 
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -91,6 +96,7 @@ pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failur
     if flags.clean {
         return clean::clean(&flags).await;
     }
+    let flags = group::seated(flags)?;
     let mut progress = Progress::new();
     progress.say(&summary::greeting(&flags));
     let mut parts = Parts { tasks: JoinSet::new(), shutdown: shutdown.child_token() };
@@ -99,7 +105,16 @@ pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failur
         failed = parts_failed(&shutdown) => failed,
     };
     let ended = match started {
-        Ok(()) => parts.run().await,
+        Ok(()) => tokio::select! {
+            ended = parts.run() => ended,
+            asked = group::asked(&flags) => {
+                parts.stop().await;
+                asked?;
+                progress.say("starting again, as one of several machines of the control plane");
+                let error = start_again(std::env::args_os().skip(1));
+                return Err(format!("{error}: start the cluster again by hand").into());
+            }
+        },
         Err(error) => Err(error),
     };
     if ended.is_ok() {
@@ -107,6 +122,14 @@ pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failur
     }
     parts.stop().await;
     ended
+}
+
+/// Replaces this process by the same program with these arguments; why that did not work.
+fn start_again(arguments: impl IntoIterator<Item = OsString>) -> std::io::Error {
+    let name = std::env::args_os().next().unwrap_or_default();
+    // Its file may have been replaced since.
+    let program = std::env::current_exe().ok().filter(|program| program.exists());
+    std::process::Command::new(program.unwrap_or_else(|| (&name).into())).arg0(name).args(arguments).exec()
 }
 
 /// Ends a start that is interrupted.
@@ -120,7 +143,7 @@ async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progress) -> Res
         true => statics::start(flags, parts, progress).await?,
         false => inside(flags, parts, progress).await?,
     };
-    join::publish(flags, &control_plane, parts);
+    join::publish(flags, &control_plane, parts)?;
     metrics::start(flags, &control_plane, parts, progress).await?;
     ingress::start(flags, &control_plane, parts, progress).await?;
     let admin = control_plane.admin();
@@ -137,7 +160,7 @@ async fn inside(
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<control_plane::ControlPlane, Failure> {
-    let were_static = statics::retire(flags).await?;
+    let were_static = statics::retire(flags, &statics::ROLES).await?;
     let store = store::open(flags, parts, progress).await?;
     if !matches!(flags.store, Store::Etcd(_)) {
         let serving = hosted::serve_store(flags, store.clone(), parts.shutdown.clone(), progress).await?;

@@ -13,7 +13,7 @@ use crate::Failure;
 pub struct EncryptionFlags {
     /// An EncryptionConfiguration: which objects are encrypted in the store, and how.
     #[arg(long, value_name = "FILE")]
-    encryption_provider_config: Option<PathBuf>,
+    pub(crate) encryption_provider_config: Option<PathBuf>,
     /// Whether that file is looked at every minute, and takes effect when it changes.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encryption_provider_config_automatic_reload: Option<bool>,

@@ -2,12 +2,15 @@
 
 use std::net::{IpAddr, UdpSocket};
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::role_logs;
+
+static NAME: OnceLock<String> = OnceLock::new();
 
 /// Whether this process may make containers and network rules.
 pub fn is_root() -> bool {
@@ -16,7 +19,12 @@ pub fn is_root() -> bool {
 
 /// The machine's host name in lower case, as node names are.
 pub fn host_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().to_lowercase()
+    NAME.get().cloned().unwrap_or_else(|| rustix::system::uname().nodename().to_string_lossy().to_lowercase())
+}
+
+/// Lets all parts of this process take the machine for one of this name, as `--hostname-override` does. The first call counts.
+pub(crate) fn override_host_name(name: &str) {
+    NAME.get_or_init(|| name.to_owned());
 }
 
 /// The address that this machine's packets to the outside carry, or loopback on a machine without a way out. Sends nothing:

@@ -20,15 +20,26 @@ pub async fn obtain(
     bootstrap: Option<Kubeconfig>,
     config: &IdentityConfig,
 ) -> Result<ClientIdentity, Failure> {
+    obtain_with(own, bootstrap, config, reach::client).await
+}
+
+/// The same with clients that `reach` makes.
+pub(crate) async fn obtain_with(
+    own: &Path,
+    bootstrap: Option<Kubeconfig>,
+    config: &IdentityConfig,
+    reach: impl Fn(Config) -> kube::Result<Client> + Clone + Send + Sync + 'static,
+) -> Result<ClientIdentity, Failure> {
     let known = if own.exists() { Some(Kubeconfig::read_from(own)?) } else { None };
     let newcomer = bootstrap.or_else(|| known.clone());
     let newcomer =
         newcomer.ok_or_else(|| format!("{}: no such file, and no bootstrap kubeconfig", own.display()))?;
-    let connect = showing(client::config(known.clone().unwrap_or_else(|| newcomer.clone())).await?);
+    let server = client::config(known.clone().unwrap_or_else(|| newcomer.clone())).await?;
+    let connect = showing(server, reach.clone());
     let identity = match ClientIdentity::kept(config, connect.clone())? {
         Some(identity) => identity,
         None => {
-            let asking = reach::client(client::config(newcomer.clone()).await?)?;
+            let asking = reach(client::config(newcomer.clone()).await?)?;
             ClientIdentity::request(config, &asking, connect).await?
         }
     };
@@ -42,6 +53,7 @@ pub async fn obtain(
 /// Makes clients of a server, each with a certificate.
 fn showing(
     server: Config,
+    reach: impl Fn(Config) -> kube::Result<Client> + Clone + Send + Sync + 'static,
 ) -> impl Fn(&NodeCertificate) -> kube::Result<Client> + Clone + Send + Sync + 'static {
     move |certificate| {
         let mut config = server.clone();
@@ -50,7 +62,7 @@ fn showing(
             client_key_data: Some(STANDARD.encode(certificate.key_pem()).into()),
             ..AuthInfo::default()
         };
-        reach::client(config)
+        reach(config)
     }
 }
 

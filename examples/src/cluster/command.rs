@@ -6,6 +6,7 @@ use kube_node::adapter::cri::CgroupDriver;
 use kube_node::identity::{BootstrapToken, KeyHash};
 use tokio_util::sync::CancellationToken;
 
+use super::group::CertificateKey;
 use super::join::{self, TokenCommand};
 use super::{Flags, Runtime};
 use crate::{Failure, machine};
@@ -31,7 +32,7 @@ enum Machines {
     /// Take this machine out of the cluster that it has joined: its pods go to others, its Node is deleted, and what was changed on the machine
     /// is taken back.
     Leave(LeaveFlags),
-    /// The tokens with which machines join; on the first machine, while the cluster runs.
+    /// The tokens with which machines join; on a machine of the control plane, while the cluster runs.
     #[command(subcommand)]
     Token(TokenCommand),
 }
@@ -48,6 +49,12 @@ pub(super) struct JoinFlags {
     /// The hash of the cluster's authority, by which this machine knows the right cluster.
     #[arg(long, value_name = "sha256:HASH")]
     pub(super) ca_hash: Option<KeyHash>,
+    /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler here too, as static pods.
+    #[arg(long, requires_all = ["certificate_key", "address"])]
+    pub(super) control_plane: bool,
+    /// What opens the cluster's keys for that.
+    #[arg(long, requires = "control_plane", value_name = "KEY")]
+    pub(super) certificate_key: Option<CertificateKey>,
     /// Folder for all state: certificates, images, containers.
     #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
     pub(super) data_dir: PathBuf,
@@ -125,6 +132,7 @@ mod tests {
         let typed = format!("cluster join 192.0.2.1:6443 --token abcdef.0123456789abcdef --ca-hash {hash}");
         let Some(Machines::Join(flags)) = read(&typed).unwrap().machines else { panic!("it is join") };
         assert_eq!(flags.address.as_deref(), Some("192.0.2.1:6443"));
+        assert!(read(&format!("{typed} --control-plane")).is_err(), "a token alone gets no keys");
         read("cluster join").expect("it has joined before");
         for wrong in ["cluster join 192.0.2.1", "cluster join --token abc", "cluster join --ca-hash 12"] {
             assert!(read(wrong).is_err(), "{wrong}");

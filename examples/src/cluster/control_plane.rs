@@ -33,7 +33,7 @@ use crate::{Failure, machine, rights, scheduler};
 
 /// The API server with what the other parts need of it.
 pub(super) struct ControlPlane {
-    api: Server,
+    pub(super) api: Server,
     pub(super) pki: Pki,
     pub(super) agents: Arc<Agents<TlsConnector>>,
     pub(super) metrics: MetricsServer,
@@ -55,11 +55,7 @@ impl ControlPlane {
 
     /// The clients of the service accounts in `kube-system`, by name.
     pub(super) fn accounts(&self) -> impl Fn(&str) -> Client + Send + Sync + use<> {
-        let api = self.api.clone();
-        move |name| {
-            let groups = ["system:serviceaccounts", "system:serviceaccounts:kube-system"];
-            api.client(&format!("system:serviceaccount:kube-system:{name}"), &groups)
-        }
+        self.api.accounts()
     }
 
     /// A client of one who may do everything.
@@ -168,7 +164,7 @@ async fn controllers(
     };
     make_class(&control_plane.admin()).await?;
     let manager = ControllerManager::new(client, config).acting_as(control_plane.accounts());
-    let mut manager = with_machine(flags, manager);
+    let mut manager = with_volumes(flags, with_addresses(flags.load_balancer_cidr, manager));
     if let Some(authority) = identities::signer(&control_plane.pki)? {
         manager = manager.signing(authority);
     }
@@ -197,13 +193,16 @@ pub(super) async fn make_class(admin: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Adds what a cluster without a cloud needs: folders as volumes, addresses as load balancers, and certificates for the agents of machines that
-/// join.
-pub(super) fn with_machine(flags: &Flags, manager: ControllerManager) -> ControllerManager {
-    let range = flags.load_balancer_cidr;
+/// Adds what a cluster without a cloud needs once: addresses as load balancers, and certificates for the agents of machines that join.
+pub(super) fn with_addresses(range: IpNet, manager: ControllerManager) -> ControllerManager {
     let manager = manager.with_account("service-controller", move |informers| {
         ServiceController::new(informers, Arc::new(LocalBalancers::new(informers.get(), range)))
     });
+    manager.with_account(join::APPROVER, ServingApprover::new)
+}
+
+/// Adds folders of this machine as volumes.
+pub(super) fn with_volumes(flags: &Flags, manager: ControllerManager) -> ControllerManager {
     let simulated: Arc<dyn Folders> = Arc::new(MemoryFolders::default());
     let folders: Arc<dyn Folders> = match flags.runtime() {
         Runtime::Fake => simulated.clone(),
@@ -217,7 +216,6 @@ pub(super) fn with_machine(flags: &Flags, manager: ControllerManager) -> Control
         .with_account(rights::PROVISIONER, move |informers| {
             LocalPathProvisioner::new(informers, others, simulated)
         })
-        .with_account(join::APPROVER, ServingApprover::new)
 }
 
 async fn scheduler(

@@ -8,7 +8,7 @@ use kube_ctrl::certificates::Authority;
 
 use super::Flags;
 use super::control_plane::nth;
-use crate::{Failure, kubeconfig, machine};
+use crate::{Failure, client, kubeconfig, machine, reach};
 
 /// The parts that reach the API server with a kubeconfig, by file name and user.
 const CLIENTS: [(&str, &str); 3] = [
@@ -69,8 +69,18 @@ pub(super) fn kubelet_serving(pki: &Pki, node: &str, ip: IpAddr) -> Result<Ident
 
 /// Writes the administrator's kubeconfig.
 pub(super) fn write_admin(flags: &Flags, pki: &Pki) -> Result<(), Failure> {
-    let subject = Subject::new("kubernetes-admin").organization("system:masters");
-    write(flags, pki, "admin", &subject, &flags.kubeconfig())
+    write(flags, pki, "admin", &admin(), &flags.kubeconfig())
+}
+
+/// The administrator as a client of any of the cluster's API servers.
+pub(super) async fn admin_of(flags: &Flags, server: &str) -> Result<kube::Client, Failure> {
+    let pki = open(flags)?;
+    let text = kube_api::pki::kubeconfig(server, pki.ca_pem(), &pki.client("admin", &admin())?, "admin");
+    Ok(reach::client(client::config(kube::config::Kubeconfig::from_yaml(&text)?).await?)?)
+}
+
+fn admin() -> Subject {
+    Subject::new("kubernetes-admin").organization("system:masters")
 }
 
 /// Writes everything that the roles as separate processes start with.

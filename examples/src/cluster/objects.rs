@@ -1,7 +1,7 @@
 //! Objects without their types: each type would bring its whole schema into the program, for a handful of fields.
 
 use k8s_openapi::NamespaceResourceScope;
-use kube::api::{ApiResource, DynamicObject, PostParams};
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
 use kube::{Api, Client, Resource};
 use serde_json::Value;
 
@@ -26,6 +26,15 @@ pub(super) async fn create(api: &Api<DynamicObject>, object: Value) -> Result<bo
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(false),
         created => Ok(created.map(|_| true)?),
     }
+}
+
+/// Creates an object, or merges it into the one of its name.
+pub(super) async fn put(api: &Api<DynamicObject>, object: Value) -> Result<(), Failure> {
+    if !create(api, object.clone()).await? {
+        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        api.patch(name, &PatchParams::default(), &Patch::Merge(&object)).await?;
+    }
+    Ok(())
 }
 
 /// Whether one of these classes is marked as the one for whoever names none. There should be no second.

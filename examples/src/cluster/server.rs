@@ -23,6 +23,15 @@ impl Server {
         }
     }
 
+    /// The clients of the service accounts in `kube-system`, by name.
+    pub(super) fn accounts(&self) -> impl Fn(&str) -> Client + Send + Sync + use<> {
+        let api = self.clone();
+        move |name| {
+            let groups = ["system:serviceaccounts", "system:serviceaccounts:kube-system"];
+            api.client(&format!("system:serviceaccount:kube-system:{name}"), &groups)
+        }
+    }
+
     /// A client that is this user.
     pub(super) fn client(&self, user: &str, groups: &[&str]) -> Client {
         match self {

@@ -1,7 +1,6 @@
 //! From an address, a token and a hash to a node's identity.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,9 +13,10 @@ use kube_node::identity::{BootstrapToken, ClientIdentity, ClusterInfo, Discovery
 use serde_json::{Value, json};
 
 use super::joined::Joined;
+use super::servers::Servers;
 use super::settings::Settings;
 use crate::cluster::command::JoinFlags;
-use crate::cluster::objects;
+use crate::cluster::{objects, record};
 use crate::{Failure, client, kubeconfig, machine, node_identity, reach};
 
 /// How to get what is typed here.
@@ -49,10 +49,8 @@ pub(super) async fn discover(flags: &JoinFlags) -> Result<Joined, Failure> {
     refuse_taken(&newcomer, &name, &info.server).await?;
     let joined = Joined::new(info, name, settings, flags);
     // What an attempt has left that did not come to its end, maybe with another cluster.
-    match std::fs::remove_dir_all(config(&joined, &flags.data_dir).dir) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
-        _ => Ok(joined),
-    }
+    record::remove(&config(&joined, &flags.data_dir).dir)?;
+    Ok(joined)
 }
 
 /// The same node again, where its cluster is now: an address that is typed may be newer than what is known.
@@ -81,7 +79,11 @@ pub(super) async fn settings(joined: &Joined, node: &Client) -> Settings {
 }
 
 /// The node's certificate: the one that it has, or one for its token.
-pub(super) async fn identity(joined: &Joined, flags: &JoinFlags) -> Result<ClientIdentity, Failure> {
+pub(super) async fn identity(
+    joined: &Joined,
+    flags: &JoinFlags,
+    servers: &Servers,
+) -> Result<ClientIdentity, Failure> {
     let (config, own) = (config(joined, &flags.data_dir), flags.data_dir.join("kubelet.kubeconfig"));
     let file = config.client_file();
     let user = json!({"client-certificate": file, "client-key": file});
@@ -91,7 +93,9 @@ pub(super) async fn identity(joined: &Joined, flags: &JoinFlags) -> Result<Clien
         Some(token) => Some(bootstrap(&joined.server, &joined.ca, token)?),
         None => None,
     };
-    node_identity::obtain(&own, bootstrap, &config).await.map_err(|error| {
+    let servers = servers.clone();
+    let connect = move |config| Ok(servers.client(config));
+    node_identity::obtain_with(&own, bootstrap, &config, connect).await.map_err(|error| {
         let why = reach::explained(&*error);
         format!("the node {} gets no certificate from {}: {why}. {ADVICE}", joined.node_name, joined.server)
             .into()
@@ -165,7 +169,7 @@ fn bootstrap(server: &str, ca: &str, token: &BootstrapToken) -> Result<kube::con
     Joined::kubeconfig((server, ca), &json!({"token": token}))
 }
 
-async fn newcomer(server: &str, ca: &str, token: &BootstrapToken) -> Result<Client, Failure> {
+pub(super) async fn newcomer(server: &str, ca: &str, token: &BootstrapToken) -> Result<Client, Failure> {
     Ok(reach::client(client::config(bootstrap(server, ca, token)?).await?)?)
 }
 

@@ -1,6 +1,5 @@
 //! What a machine that has joined knows of its cluster and of itself, kept in its data folder.
 
-use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -12,10 +11,11 @@ use kube_node::identity::{ClusterInfo, KeyHash};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::servers::Servers;
 use super::settings::Settings;
 use crate::cluster::command::JoinFlags;
-use crate::cluster::{Flags, Runtime};
-use crate::{Failure, kubeconfig, machine};
+use crate::cluster::{Flags, Runtime, record};
+use crate::{Failure, client, machine};
 
 const FILE: &str = "joined.json";
 
@@ -25,6 +25,9 @@ const FILE: &str = "joined.json";
 pub(super) struct Joined {
     /// The API server, as `https://HOST:PORT`.
     pub(super) server: String,
+    /// The API servers that the cluster has had since, the latest first.
+    #[serde(default)]
+    pub(super) others: Vec<String>,
     /// Its authority, PEM.
     pub(super) ca: String,
     pub(super) node_name: String,
@@ -40,6 +43,7 @@ impl Joined {
     pub(super) fn new(info: ClusterInfo, node_name: String, settings: Settings, flags: &JoinFlags) -> Self {
         let joined = Self {
             server: info.server,
+            others: Vec::new(),
             ca: info.ca_pem,
             node_name,
             node_ip: None,
@@ -77,22 +81,21 @@ impl Joined {
     }
 
     pub(super) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
-        let path = dir.join(FILE);
-        let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-        match std::fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(failed(&error).into()),
-            Ok(text) => Ok(Some(serde_json::from_slice(&text).map_err(|error| failed(&error))?)),
-        }
+        record::read(&dir.join(FILE))
     }
 
     pub(super) fn write(&self, dir: &Path) -> Result<(), Failure> {
-        let (path, text) = (dir.join(FILE), serde_json::to_string_pretty(self)?);
-        Ok(kubeconfig::replace(&path, &text).map_err(|error| format!("{}: {error}", path.display()))?)
+        record::write(&dir.join(FILE), self)
     }
 
     pub(super) fn forget(dir: &Path) -> Result<(), Failure> {
-        Ok(std::fs::remove_file(dir.join(FILE))?)
+        record::remove(&dir.join(FILE))
+    }
+
+    /// The way to whichever API server answers.
+    pub(super) async fn servers(&self) -> Result<Servers, Failure> {
+        let config = client::config(Self::kubeconfig((&self.server, &self.ca), &json!({}))?).await?;
+        Ok(Servers::new(config, &self.others).await)
     }
 
     pub(super) fn node_ip(&self) -> IpAddr {

@@ -6,13 +6,16 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use kube::api::DeleteParams;
+use kube::config::Kubeconfig;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
 use super::drain::drain;
 use super::joined::Joined;
+use super::resign::resign;
 use crate::cluster::command::LeaveFlags;
-use crate::cluster::{clean, objects};
+use crate::cluster::group::Seat;
+use crate::cluster::{Flags, clean, objects, record};
 use crate::progress::Progress;
 use crate::state_dir::StateDir;
 use crate::{Failure, client, reach};
@@ -22,43 +25,69 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Moves the node's pods elsewhere, ends it, and takes back what was changed on this machine.
 pub(in crate::cluster) async fn leave(flags: LeaveFlags) -> Result<(), Failure> {
-    let (dir, mut progress) = (flags.data_dir.as_path(), Progress::new());
-    let joined = Joined::read(dir)?.ok_or_else(|| {
-        format!("{} has joined no cluster; `cluster --clean` is for a first machine", dir.display())
-    })?;
-    let (name, server) = (joined.node_name.as_str(), joined.server.as_str());
-    let client = client::from_kubeconfig(&dir.join("kubelet.kubeconfig")).await;
-    let client = unless_forced(&flags, server, client, &progress)?;
-    let held = StateDir::open(dir).ok();
-    // Without its agent nothing ends in good order, and others' pods come in the place of these once the node is gone.
-    if let (None, Some(client)) = (&held, &client) {
-        progress.say(&format!("moving the pods of {name} elsewhere"));
-        let drained = drain(client, name, Duration::from_secs(flags.timeout)).await;
-        unless_forced(&flags, server, drained, &progress)?;
-        progress.ready("pods", "none is left");
-    }
-    let _ours = match held {
-        Some(held) => held,
-        None => stop(dir).await?,
+    let dir = flags.data_dir.as_path();
+    let (name, server) = match (Seat::read(dir)?, Joined::read(dir)?) {
+        (Some(seat), joined) => (seat.node.clone(), resign(&flags, &seat, joined).await?),
+        (None, Some(joined)) => {
+            let client = unless_forced(&flags, &joined.server, as_node(&joined, dir).await)?;
+            let _ours = vacate(&flags, &joined.node_name, &joined.server, client).await?;
+            forget(&joined.flags(dir)?).await?;
+            (joined.node_name, joined.server)
+        }
+        (None, None) => {
+            let dir = dir.display();
+            return Err(
+                format!("{dir} has joined no cluster; `cluster --clean` is for a first machine").into()
+            );
+        }
     };
-    if let Some(client) = &client {
-        unless_forced(&flags, server, delete(client, name).await, &progress)?;
-    }
-    clean::clean(&joined.flags(dir)?).await?;
-    // First what says that there is something to leave: the rest is in nobody's way.
-    Joined::forget(dir)?;
-    let _ = std::fs::remove_file(dir.join("kubelet.kubeconfig"));
-    let _ = std::fs::remove_dir_all(dir.join("kubelet/pki"));
-    progress.say(&format!("{name} has left {server}"));
+    Progress::new().say(&format!("{name} has left {server}"));
     Ok(())
 }
 
+async fn as_node(joined: &Joined, dir: &Path) -> Result<Client, Failure> {
+    let config = client::config(Kubeconfig::read_from(dir.join("kubelet.kubeconfig"))?).await?;
+    Ok(joined.servers().await?.client(config))
+}
+
+/// Empties the node, ends its agent and deletes it; the folder, which the agent had.
+pub(super) async fn vacate(
+    flags: &LeaveFlags,
+    name: &str,
+    server: &str,
+    client: Option<Client>,
+) -> Result<StateDir, Failure> {
+    let (held, mut progress) = (StateDir::open(&flags.data_dir).ok(), Progress::new());
+    // Without its agent nothing ends in good order, and others' pods come in the place of these once the node is gone.
+    if let (None, Some(client)) = (&held, &client) {
+        progress.say(&format!("moving the pods of {name} elsewhere"));
+        unless_forced(flags, server, drain(client, name, Duration::from_secs(flags.timeout)).await)?;
+        progress.ready("pods", "none is left");
+    }
+    let held = match held {
+        Some(held) => held,
+        None => stop(&flags.data_dir).await?,
+    };
+    if let Some(client) = &client {
+        unless_forced(flags, server, delete(client, name).await)?;
+    }
+    Ok(held)
+}
+
+async fn forget(flags: &Flags) -> Result<(), Failure> {
+    clean::clean(flags).await?;
+    // First what says that there is something to leave: the rest is in nobody's way.
+    Joined::forget(&flags.data_dir)?;
+    ["kubelet.kubeconfig", "kubelet/pki"]
+        .iter()
+        .try_for_each(|file| record::remove(&flags.data_dir.join(file)))
+}
+
 /// What has been done or got; nothing if that did not work and is to be passed over.
-fn unless_forced<T>(
+pub(super) fn unless_forced<T>(
     flags: &LeaveFlags,
     server: &str,
     done: Result<T, Failure>,
-    progress: &Progress,
 ) -> Result<Option<T>, Failure> {
     let error = match done {
         Ok(done) => return Ok(Some(done)),
@@ -70,7 +99,7 @@ fn unless_forced<T>(
             format!("the machine is still a node of {server}: {why} (--force leaves all the same)").into()
         );
     }
-    progress.say(&format!("  going on: {why}"));
+    Progress::new().say(&format!("  going on: {why}"));
     Ok(None)
 }
 

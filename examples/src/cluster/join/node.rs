@@ -1,18 +1,28 @@
 //! The parts of a node on a machine that has joined.
 
-use std::path::Path;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube_ctrl_informer::{Known, Source, seed_for};
 use kube_node::identity::{ClientIdentity, ServingIdentity};
 use kube_node::{Agent, Clock, Files};
 
 use super::discover;
 use super::joined::Joined;
+use super::servers::Servers;
 use crate::Failure;
 use crate::cluster::control_plane::until;
 use crate::cluster::node::{Clients, agent_config, around};
 use crate::cluster::{Parts, Runtime, dns};
 use crate::node_role::serve_kubelet_as;
 use crate::progress::Progress;
+
+/// Between two looks at the API server in use.
+const LOOK: Duration = Duration::from_secs(3);
+/// So many API servers are remembered.
+const REMEMBERED: usize = 16;
 
 /// Starts them all under the node's identity, which is renewed from now on.
 pub(super) async fn start(
@@ -51,6 +61,30 @@ pub(super) async fn start(
     until(ready).await?;
     progress.ready("kubelet", &format!("node {name} is Ready"));
     Ok(())
+}
+
+/// Keeps the node with an API server that works, and writes down which there are.
+pub(super) async fn follow_servers(mut joined: Joined, dir: PathBuf, servers: Servers, client: kube::Client) {
+    let slices = Source::all::<EndpointSlice>(client, seed_for(&joined.node_name));
+    let mut known = Known::of(slices.fields("metadata.namespace=default,metadata.name=kubernetes"), urls);
+    loop {
+        if let Ok(slices) = tokio::time::timeout(LOOK, known.changed(None)).await {
+            let now: Vec<_> = slices.values().flatten().cloned().collect();
+            // When all are switched off one by one, the last to go need not be the first to come back.
+            let earlier = joined.others.iter().filter(|url| !now.contains(url));
+            joined.others = now.iter().chain(earlier).take(REMEMBERED).cloned().collect();
+            if let Err(error) = joined.write(&dir) {
+                tracing::warn!(%error, "cannot write down the API servers");
+            }
+        }
+        servers.look(&joined.others).await;
+    }
+}
+
+fn urls(slice: &EndpointSlice) -> Option<Vec<String>> {
+    let port = u16::try_from(slice.ports.as_ref()?.first()?.port?).ok()?;
+    let addresses = slice.endpoints.iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
+    Some(addresses.map(|address| format!("https://{}", SocketAddr::new(address, port))).collect())
 }
 
 /// Serves logs, commands and ports to the API server, with a certificate that is asked for and renewed.

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::settings::Settings;
 use crate::cluster::control_plane::ControlPlane;
+use crate::cluster::group::{Keys, Seat};
 use crate::cluster::{Flags, Parts, dns, objects, settings as shown};
 use crate::{Failure, reach};
 
@@ -44,7 +45,11 @@ const BINDINGS: [(&str, &str, &str); 6] = [
 ];
 
 /// Writes it all down beside the cluster's start, which does not wait for that.
-pub(in crate::cluster) fn publish(flags: &Flags, control_plane: &ControlPlane, parts: &mut Parts) {
+pub(in crate::cluster) fn publish(
+    flags: &Flags,
+    control_plane: &ControlPlane,
+    parts: &mut Parts,
+) -> Result<(), Failure> {
     let info = ClusterInfo::new(flags.server(), control_plane.pki.ca_pem());
     let settings = Settings {
         cluster_cidr: flags.cluster_cidr,
@@ -55,22 +60,26 @@ pub(in crate::cluster) fn publish(flags: &Flags, control_plane: &ControlPlane, p
         pod_network: Some(flags.pod_network.to_string()),
     };
     let [cluster, kubelet] = settings.objects(&info.server, &shown::first_machine(flags));
-    let (public, settings) = (public(&info), [cluster, kubelet, shown::proxy(flags)]);
+    let settings = [cluster, kubelet, shown::proxy(flags)];
+    // Of several machines, the one that leads names itself.
+    let public = Seat::read(&flags.data_dir)?.is_none().then_some(info);
     let (client, shutdown) = (control_plane.admin(), parts.shutdown.clone());
     parts.spawn("what newcomers are told", async move {
-        shutdown.run_until_cancelled(written(&client, (&public, &settings))).await;
+        shutdown.run_until_cancelled(written(&client, (public.as_ref(), &settings))).await;
         Ok::<_, Failure>(())
     });
+    Ok(())
 }
 
-/// What is told to anybody who asks.
-fn public(info: &ClusterInfo) -> Value {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "data": info.to_data(),
-        "metadata": {"name": "cluster-info", "namespace": "kube-public"}})
+/// Tells anybody who asks where the cluster is.
+pub(in crate::cluster) async fn announce(client: &Client, info: &ClusterInfo) -> Result<(), Failure> {
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": info.to_data(),
+        "metadata": {"name": "cluster-info", "namespace": "kube-public"}});
+    apply(&objects::namespaced::<ConfigMap>(client, "kube-public"), &map).await
 }
 
 /// Tries until it is written. What is in the way, as a webhook whose pods do not run yet, keeps newcomers out, but is no reason to end a cluster.
-async fn written(client: &Client, told: (&Value, &[Value])) {
+async fn written(client: &Client, told: (Option<&ClusterInfo>, &[Value])) {
     let [mut pause, longest] = RETRIES;
     while let Err(error) = write(client, told).await {
         tracing::warn!("no machine can join yet: {}", reach::explained(&*error));
@@ -79,22 +88,26 @@ async fn written(client: &Client, told: (&Value, &[Value])) {
     }
 }
 
-async fn write(client: &Client, (public, settings): (&Value, &[Value])) -> Result<(), Failure> {
+async fn write(client: &Client, (public, settings): (Option<&ClusterInfo>, &[Value])) -> Result<(), Failure> {
     for map in settings {
         apply(&objects::namespaced::<ConfigMap>(client, "kube-system"), map).await?;
     }
+    let map = |name| ("configmaps", name);
     let anybody = [("User", "system:anonymous")];
     let nodes = [("Group", NEWCOMERS), ("Group", NODES)];
-    readable(client, "kube-public", "kubeadm:bootstrap-signer-clusterinfo", "cluster-info", &anybody).await?;
-    readable(client, "kube-system", "kubeadm:nodes-kubeadm-config", "kubeadm-config", &nodes).await?;
-    readable(client, "kube-system", "kubeadm:kubelet-config", "kubelet-config", &nodes).await?;
-    readable(client, "kube-system", "kube-proxy", "kube-proxy", &nodes[..1]).await?;
+    readable(client, "kube-public", "kubeadm:bootstrap-signer-clusterinfo", map("cluster-info"), &anybody)
+        .await?;
+    readable(client, "kube-system", "kubeadm:nodes-kubeadm-config", map("kubeadm-config"), &nodes).await?;
+    readable(client, "kube-system", "kubeadm:kubelet-config", map("kubelet-config"), &nodes).await?;
+    readable(client, "kube-system", "kube-proxy", map("kube-proxy"), &nodes[..1]).await?;
+    readable(client, "kube-system", "kubeadm:kubeadm-certs", ("secrets", Keys::SECRET), &nodes[..1]).await?;
     for (name, role, group) in BINDINGS {
         bind(client, name, role, json!({"kind": "Group", "apiGroup": RBAC, "name": group})).await?;
     }
     own_roles(client).await?;
     // The last: as soon as a token is good for it, machines join.
-    apply(&objects::namespaced::<ConfigMap>(client, "kube-public"), public).await
+    let Some(public) = public else { return Ok(()) };
+    announce(client, public).await
 }
 
 /// Roles that Kubernetes does not have.
@@ -131,17 +144,17 @@ async fn bind(client: &Client, name: &str, role: &str, subject: Value) -> Result
     apply(&objects::all::<ClusterRoleBinding>(client), &binding).await
 }
 
-/// Lets some read one ConfigMap.
+/// Lets some read one object.
 async fn readable(
     client: &Client,
     namespace: &str,
     name: &str,
-    map: &str,
+    (resource, object): (&str, &str),
     readers: &[(&str, &str)],
 ) -> Result<(), Failure> {
     let (version, metadata) = (format!("{RBAC}/v1"), json!({"name": name, "namespace": namespace}));
     let rule =
-        json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [map]});
+        json!({"verbs": ["get"], "apiGroups": [""], "resources": [resource], "resourceNames": [object]});
     let role = json!({"apiVersion": version, "kind": "Role", "metadata": metadata, "rules": [rule]});
     apply(&objects::namespaced::<Role>(client, namespace), &role).await?;
     let subjects = readers.iter().map(|(kind, name)| json!({"kind": kind, "apiGroup": RBAC, "name": name}));

@@ -14,14 +14,15 @@ use kube_node::identity::{BootstrapToken, ClusterInfo, KeyHash};
 use serde_json::{Value, json};
 
 use super::publish::NEWCOMERS;
+use crate::cluster::group::{self, Keys};
 use crate::cluster::objects;
 use crate::progress::Progress;
 use crate::{Failure, client, machine};
 
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 const NAME: &str = "bootstrap-token-";
-/// How often it is looked whether a token counts, which takes some milliseconds.
-const LOOKS: usize = 400;
+/// How often it is looked whether a token counts, which takes some milliseconds, or as long as controllers need to take over.
+const LOOKS: usize = 2400;
 const PAUSE: Duration = Duration::from_millis(25);
 
 /// What can be done about tokens.
@@ -38,6 +39,9 @@ pub(in crate::cluster) enum TokenCommand {
         /// Print the whole line that makes another machine a node.
         #[arg(long)]
         print_join_command: bool,
+        /// Let that line make it a machine of the control plane. The first time, this machine starts its roles anew, as static pods.
+        #[arg(long, requires = "print_join_command")]
+        control_plane: bool,
         #[command(flatten)]
         of: Administrator,
     },
@@ -90,7 +94,10 @@ impl TokenCommand {
     pub(in crate::cluster) async fn run(self) -> Result<(), Failure> {
         let terminal = Progress::new();
         match self {
-            Self::Create { ttl, description, print_join_command, of } => {
+            Self::Create { ttl, description, control_plane: true, of, .. } => {
+                terminal.say(&control_plane_line(&of, ttl, description).await?);
+            }
+            Self::Create { ttl, description, print_join_command, of, .. } => {
                 let client = of.client().await?;
                 let (token, data) = create(&client, ttl, description).await?;
                 terminal.say(&if print_join_command { join_line(&data, &token)? } else { text(&token) });
@@ -161,6 +168,19 @@ fn join_line(data: &Value, token: &BootstrapToken) -> Result<String, Failure> {
         .into());
     }
     Ok(format!("cluster join {server} --token {} --ca-hash {hash}", text(token)))
+}
+
+/// The same for one that is to get the cluster's keys.
+async fn control_plane_line(
+    of: &Administrator,
+    ttl: SignedDuration,
+    description: Option<String>,
+) -> Result<String, Failure> {
+    let (client, keys) = (of.client().await?, Keys::read(&of.data_dir)?);
+    let seat = group::ask(&of.data_dir, &client).await?;
+    let (token, data) = create(&client, ttl, description).await?;
+    let key = keys.upload(&client, &seat, &format!("{NAME}{}", token.id())).await?;
+    Ok(format!("{} --control-plane --certificate-key {key}", join_line(&data, &token)?))
 }
 
 fn table(tokens: &[DynamicObject]) -> String {

@@ -9,17 +9,17 @@ use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
 use super::super::Flags;
-use super::manifests::{Plan, ROLES, updated};
+use super::manifests::{Plan, updated};
 use crate::node_role::open_embedded;
 use crate::{Failure, machine};
 
 /// How long a role may take to end.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Puts a manifest of each role into the folder. One that was there, or was put aside, stays as somebody has edited it.
-pub(super) fn write(folder: &Path, plan: &Plan<'_>) -> Result<(), Failure> {
+/// Puts a manifest of these roles into the folder. One that was there, or was put aside, stays as somebody has edited it.
+pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<(), Failure> {
     fs::create_dir_all(folder)?;
-    for role in ROLES {
+    for &role in roles {
         let (path, aside) = (folder.join(format!("{role}.yaml")), folder.join(format!("{role}.yaml.old")));
         if !path.exists() && aside.exists() {
             fs::rename(&aside, &path)?;
@@ -29,6 +29,11 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>) -> Result<(), Failure> {
             text => Some(text.map_err(|error| format!("{}: {error}", path.display()))?),
         };
         let text = match &known {
+            // Of the time when the store was alone.
+            Some(text) if role == "etcd" && plan.seat.is_some() && !text.contains("--listen-peer-urls") => {
+                fs::write(folder.join("etcd-alone.yaml.old"), text)?;
+                plan.manifest(role)?
+            }
             Some(text) => updated(text, plan.program),
             None => plan.manifest(role)?,
         };
@@ -42,12 +47,11 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Ends the roles that still run as static pods of an earlier start, and puts their manifests aside: now they work in this process. Whether there
-/// were any.
-pub(in crate::cluster) async fn retire(flags: &Flags) -> Result<bool, Failure> {
+/// Ends those of these roles that still run as static pods of an earlier start, and puts their manifests aside. Whether there were any.
+pub(in crate::cluster) async fn retire(flags: &Flags, which: &[&str]) -> Result<bool, Failure> {
     let folder = flags.manifests();
     let mut roles = Vec::new();
-    for role in ROLES.into_iter().rev() {
+    for role in which.iter().rev() {
         let path = folder.join(format!("{role}.yaml"));
         if path.exists() {
             fs::rename(&path, folder.join(format!("{role}.yaml.old")))?;
@@ -82,19 +86,34 @@ async fn end(runtime: &EmbeddedRuntime, name: &str) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::ROLES;
     use super::super::manifests::tests::plan;
     use super::*;
+    use crate::cluster::group::Seat;
+
+    #[test]
+    fn a_store_that_was_alone_gets_the_manifest_of_a_member() {
+        let (folder, seat) = (tempfile::tempdir().expect("a folder"), Seat::example());
+        let text = |name: &str| fs::read_to_string(folder.path().join(name)).expect(name);
+        write(folder.path(), &plan("a"), &ROLES).expect("written");
+        let alone = text("etcd.yaml");
+        for _ in 0..2 {
+            write(folder.path(), &Plan { seat: Some(&seat), ..plan("a") }, &ROLES).expect("written");
+        }
+        assert!(text("etcd.yaml").contains("--initial-cluster=one=https://192.0.2.1:2380"));
+        assert_eq!(text("etcd-alone.yaml.old"), alone);
+    }
 
     #[test]
     fn edited_manifests_stay_and_come_back() {
         let folder = tempfile::tempdir().expect("a folder");
         let at = |name: &str| folder.path().join(name);
         let text = |name: &str| fs::read_to_string(at(name)).expect(name);
-        write(folder.path(), &plan("a")).expect("written");
+        write(folder.path(), &plan("a"), &ROLES).expect("written");
         let (scheduler, edited) = (text("kube-scheduler.yaml"), text("etcd.yaml") + "# mine\n");
         fs::write(at("etcd.yaml.old"), &edited).expect("put aside");
         fs::remove_file(at("etcd.yaml")).expect("gone");
-        write(folder.path(), &plan("b")).expect("written");
+        write(folder.path(), &plan("b"), &ROLES).expect("written");
         assert_eq!(text("etcd.yaml"), edited.replace("program: a", "program: b"));
         assert_eq!(text("kube-scheduler.yaml"), scheduler.replace("program: a", "program: b"));
         assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), ROLES.len());

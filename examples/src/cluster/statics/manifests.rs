@@ -1,17 +1,19 @@
 //! The roles as manifests, with upstream's names, labels, ports and paths. Pure.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use serde_json::{Value, json};
 
+use crate::Failure;
+use crate::cluster::group::Seat;
 use crate::demo_image::ROLES as IMAGE;
-use crate::{Failure, etcd_member};
 
 /// The annotation by which the pods are others when the program is.
 pub(super) const PROGRAM: &str = "cluster.local/program";
 /// The roles in the order in which they need each other.
-pub(super) const ROLES: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+pub(in crate::cluster) const ROLES: [&str; 4] =
+    ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /// Where containers find certificates.
 const PKI: &str = "/etc/kubernetes/pki";
@@ -22,7 +24,8 @@ const SOCKET: &str = "/run/etcd";
 pub(super) struct Plan<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) node: &'a str,
-    pub(super) node_ip: IpAddr,
+    /// Its place among several machines, if it has one.
+    pub(super) seat: Option<&'a Seat>,
     /// Where others reach the API server.
     pub(super) advertise_address: IpAddr,
     pub(super) secure_port: u16,
@@ -77,17 +80,19 @@ impl Plan<'_> {
 
     fn etcd(&self) -> Value {
         let dir = format!("{PKI}/etcd");
-        let flags = vec![
-            format!("--advertise-client-urls=https://{}:2379", self.node_ip),
+        let clients = SocketAddr::new(self.seat.map_or([127, 0, 0, 1].into(), Seat::listens_at), 2379);
+        let mut flags = vec![
+            format!("--advertise-client-urls=https://{}", SocketAddr::new(self.advertise_address, 2379)),
             format!("--cert-file={dir}/server.crt"),
             "--client-cert-auth=true".to_owned(),
             "--data-dir=/var/lib/etcd".to_owned(),
             format!("--key-file={dir}/server.key"),
-            format!("--listen-client-urls=https://127.0.0.1:2379,unix://{SOCKET}/etcd.sock"),
+            format!("--listen-client-urls=https://{clients},unix://{SOCKET}/etcd.sock"),
             "--listen-metrics-urls=http://127.0.0.1:2381".to_owned(),
             format!("--name={}", self.node),
             format!("--trusted-ca-file={dir}/ca.crt"),
         ];
+        flags.extend(self.seat.iter().flat_map(|seat| seat.etcd_flags(&dir)));
         let mounts = [
             Mount { name: "etcd-data", from: "store", to: "/var/lib/etcd", read_only: false },
             Mount { name: "etcd-certs", from: "pki/etcd", to: &dir, read_only: true },
@@ -200,11 +205,6 @@ pub(super) fn updated(text: &str, program: &str) -> String {
     text.lines().map(line).collect()
 }
 
-/// The certificates of the store, which the manifests name.
-pub(super) fn certificates(data_dir: &Path, node: &str, ip: IpAddr) -> Result<(), Failure> {
-    etcd_member::identity(&data_dir.join("pki"), node, ip).map(drop)
-}
-
 #[cfg(test)]
 pub(super) mod tests {
     use k8s_openapi::api::core::v1::Pod;
@@ -215,7 +215,7 @@ pub(super) mod tests {
         Plan {
             data_dir: Path::new("/data"),
             node: "n",
-            node_ip: IpAddr::from([10, 0, 0, 1]),
+            seat: None,
             advertise_address: IpAddr::from([10, 0, 0, 1]),
             secure_port: 6443,
             cluster_cidr: "10.244.0.0/16".to_owned(),

@@ -1,14 +1,16 @@
 //! The measurements of this process as an API server elsewhere finds them: by an APIService.
 
+use std::net::SocketAddr;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::Client;
-use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams};
+use kube::api::DeleteParams;
 use kube_api::serve::{ServeConfig, serve};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::net::TcpListener;
 
 use super::super::control_plane::ControlPlane;
@@ -19,26 +21,31 @@ use crate::{Failure, etcd_member};
 const NAME: &str = "metrics-server";
 const API: &str = "v1beta1.metrics.k8s.io";
 
-/// Answers whom the authority of front proxies vouches for, and nobody else.
-pub(super) async fn publish(
+/// Answers whom the authority of front proxies vouches for, and nobody else; where.
+pub(super) async fn listen(
     flags: &Flags,
     control_plane: &ControlPlane,
     parts: &mut Parts,
-) -> Result<(), Failure> {
+) -> Result<SocketAddr, Failure> {
     let (pki, ip) = (&control_plane.pki, flags.node_ip());
     let host = format!("{NAME}.kube-system.svc");
     let identity = pki.server(NAME, &host, &[&host], &[ip])?;
     let front = std::fs::read_to_string(pki.dir().join("front-proxy/ca.crt"))?;
     let tls = etcd_member::mutual_tls(&identity, &front)?;
     let listener = TcpListener::bind((ip, 0)).await?;
-    let port = listener.local_addr()?.port();
+    let address = listener.local_addr()?;
     let serving =
         serve(listener, tls, control_plane.metrics.clone(), ServeConfig::default(), parts.shutdown.clone());
     parts.spawn("measurements", async move {
         serving.await;
         Ok::<_, Failure>(())
     });
-    let admin = control_plane.admin();
+    Ok(address)
+}
+
+/// Sends the API servers there.
+pub(super) async fn publish(admin: &Client, address: SocketAddr, ca_pem: &str) -> Result<(), Failure> {
+    let (ip, port) = (address.ip(), address.port());
     let metadata = json!({"name": NAME});
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata,
         "spec": {"ports": [{"name": "https", "port": 443, "protocol": "TCP"}]}});
@@ -49,17 +56,10 @@ pub(super) async fn publish(
         "ports": [{"name": "https", "port": port, "protocol": "TCP"}]});
     let api = json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": API},
         "spec": {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100,
-            "service": {"name": NAME, "namespace": "kube-system"}, "caBundle": STANDARD.encode(pki.ca_pem())}});
-    put(&objects::namespaced::<Service>(&admin, "kube-system"), NAME, service).await?;
-    put(&objects::namespaced::<EndpointSlice>(&admin, "kube-system"), NAME, slice).await?;
-    put(&objects::all::<APIService>(&admin), API, api).await
-}
-
-async fn put(api: &Api<DynamicObject>, name: &str, object: Value) -> Result<(), Failure> {
-    if !objects::create(api, object.clone()).await? {
-        api.patch(name, &PatchParams::default(), &Patch::Merge(object)).await?;
-    }
-    Ok(())
+            "service": {"name": NAME, "namespace": "kube-system"}, "caBundle": STANDARD.encode(ca_pem)}});
+    objects::put(&objects::namespaced::<Service>(admin, "kube-system"), service).await?;
+    objects::put(&objects::namespaced::<EndpointSlice>(admin, "kube-system"), slice).await?;
+    objects::put(&objects::all::<APIService>(admin), api).await
 }
 
 /// Takes that back, for an API server that has the measurements in its own process.
