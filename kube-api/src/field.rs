@@ -185,7 +185,9 @@ impl FieldError {
 /// A structure with all its fields, in Go's order and with Go's names.
 fn as_go(fields: &[&str], value: &Value) -> String {
     let shown = fields.iter().map(|field| {
-        let (first, rest) = field.split_at(1.min(field.len()));
+        let capitals =
+            ["api", "seL"].iter().find(|start| field.starts_with(**start)).map_or(1, |start| start.len());
+        let (first, rest) = field.split_at(capitals.min(field.len()));
         let value = value.get(*field).map_or_else(|| "null".to_owned(), Value::to_string);
         format!("\"{}{rest}\":{value}", first.to_uppercase())
     });

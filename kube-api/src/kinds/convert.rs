@@ -1,6 +1,8 @@
 //! Versions of one kind that share their stored objects.
 
-use serde_json::{Map, Value, json};
+pub(super) mod autoscaler;
+
+use serde_json::{Map, Value};
 
 use super::{Kind, rows};
 
@@ -31,7 +33,7 @@ pub(super) fn versions(group: &str, kind: &str) -> Option<Versions> {
             Versions { to_storage: |o| rename_event(o, true), from_storage: |o| rename_event(o, false) }
         }
         ("autoscaling", "HorizontalPodAutoscaler") => {
-            Versions { to_storage: autoscaler_to_v2, from_storage: autoscaler_to_v1 }
+            Versions { to_storage: autoscaler::to_v2, from_storage: autoscaler::to_v1 }
         }
         _ => return None,
     })
@@ -81,36 +83,5 @@ fn rename_event(event: &mut Value, to_storage: bool) {
 fn rename(map: &mut Map<String, Value>, from: &str, to: &str) {
     if let Some(value) = map.remove(from) {
         map.insert(to.to_owned(), value);
-    }
-}
-
-/// What version 1 knows of autoscaling: one number about the processor in the specification, and one in the status. Version 2 has lists
-/// of metrics in their place, and this field in each metric.
-const CPU: [(&str, &str, &str, &str); 2] = [
-    ("spec", "targetCPUUtilizationPercentage", "metrics", "target"),
-    ("status", "currentCPUUtilizationPercentage", "currentMetrics", "current"),
-];
-
-fn autoscaler_to_v2(autoscaler: &mut Value) {
-    for (part, number, metrics, field) in CPU {
-        let Some(Value::Object(part)) = autoscaler.get_mut(part) else { continue };
-        let Some(percent) = part.remove(number) else { continue };
-        let amount = match field {
-            "target" => json!({"type": "Utilization", "averageUtilization": percent}),
-            _ => json!({"averageUtilization": percent}),
-        };
-        let metric = json!({"type": "Resource", "resource": {"name": "cpu", field: amount}});
-        part.insert(metrics.to_owned(), json!([metric]));
-    }
-}
-
-fn autoscaler_to_v1(autoscaler: &mut Value) {
-    for (part, number, metrics, field) in CPU {
-        let Some(Value::Object(part)) = autoscaler.get_mut(part) else { continue };
-        let metrics = part.remove(metrics).unwrap_or_default();
-        let cpu = metrics.as_array().into_iter().flatten().find(|m| m["resource"]["name"] == "cpu");
-        if let Some(percent) = cpu.map(|m| m["resource"][field]["averageUtilization"].clone()) {
-            part.insert(number.to_owned(), percent);
-        }
     }
 }

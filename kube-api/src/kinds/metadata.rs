@@ -6,13 +6,15 @@ use serde_json::{Map, Value};
 
 use super::Kind;
 use super::names;
+use super::validate::formats::caseless_name;
 use crate::field::FieldError;
+use crate::kinds::validate::path::Reach;
 
 /// All annotations of an object together.
 const MAX_ANNOTATIONS: usize = 256 * 1024;
 
 pub(super) fn generation(object: &Value) -> Option<i64> {
-    object.pointer("/metadata/generation").and_then(Value::as_i64)
+    object.at("/metadata/generation").and_then(Value::as_i64)
 }
 
 pub(super) fn set_generation(object: &mut Value, generation: Option<i64>) {
@@ -93,28 +95,28 @@ fn entries(map: Option<&Value>) -> impl Iterator<Item = (&String, &str)> {
 }
 
 /// What is wrong with a map of labels at `path`.
-pub(crate) fn labels(map: Option<&Value>, path: &str) -> Vec<FieldError> {
+pub(crate) fn labels(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (key, value) in entries(map) {
         let keys = names::label_key(key);
-        errors.extend(keys.into_iter().map(|c| FieldError::invalid(path, key.as_str(), c)));
+        errors.extend(keys.into_iter().map(|c| FieldError::invalid(path.to_string(), key.as_str(), c)));
         let values = names::label_value(value);
-        errors.extend(values.into_iter().map(|c| FieldError::invalid(path, value, c)));
+        errors.extend(values.into_iter().map(|c| FieldError::invalid(path.to_string(), value, c)));
     }
     errors
 }
 
 /// What is wrong with a map of annotations at `path`.
-pub(crate) fn annotations(map: Option<&Value>, path: &str) -> Vec<FieldError> {
+pub(crate) fn annotations(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut size = 0;
     for (key, value) in entries(map) {
-        let complaints = names::label_key(&key.to_lowercase());
-        errors.extend(complaints.into_iter().map(|c| FieldError::invalid(path, key.as_str(), c)));
+        let complaints = caseless_name(key);
+        errors.extend(complaints.into_iter().map(|c| FieldError::invalid(path.to_string(), key.as_str(), c)));
         size += key.len() + value.len();
     }
     if size > MAX_ANNOTATIONS {
-        errors.push(FieldError::too_long(path, MAX_ANNOTATIONS));
+        errors.push(FieldError::too_long(path.to_string(), MAX_ANNOTATIONS));
     }
     errors
 }
@@ -123,20 +125,21 @@ fn owners(references: Option<&Value>) -> Vec<FieldError> {
     const PATH: &str = "metadata.ownerReferences";
     let list = references.and_then(Value::as_array);
     let mut errors = Vec::new();
-    let mut controller: Option<String> = None;
+    let mut controller: Option<&Value> = None;
     for reference in list.into_iter().flatten() {
         errors.extend(owner(reference, PATH));
         if reference.get("controller") != Some(&Value::Bool(true)) {
             continue;
         }
-        let this = format!("{}/{}", text(reference, "kind"), text(reference, "name"));
-        if let Some(first) = &controller {
+        if let Some(first) = controller {
+            let [first, this] =
+                [first, reference].map(|of| format!("{}/{}", text(of, "kind"), text(of, "name")));
             let detail = format!(
                 "Only one reference can have Controller set to true. Found \"true\" in references for {first} and {this}"
             );
             errors.push(FieldError::invalid(PATH, references.cloned().unwrap_or_default(), detail));
         } else {
-            controller = Some(this);
+            controller = Some(reference);
         }
     }
     errors
@@ -150,8 +153,11 @@ fn owner(reference: &Value, path: &str) -> Vec<FieldError> {
         ("name", "must not be empty"),
         ("uid", "must not be empty"),
     ] {
-        if text(reference, key).is_empty() {
-            errors.push(FieldError::invalid(format!("{path}.{key}"), "", detail));
+        let given = text(reference, key);
+        if given.is_empty()
+            || (key == "apiVersion" && (given.ends_with('/') || given.matches('/').count() > 1))
+        {
+            errors.push(FieldError::invalid(format!("{path}.{key}"), given, detail));
         }
     }
     if text(reference, "apiVersion") == "v1" && text(reference, "kind") == "Event" {

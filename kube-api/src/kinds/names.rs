@@ -25,13 +25,13 @@ impl NameRule {
     pub fn complaints(self, name: &str, prefix: bool) -> Vec<String> {
         // A dash at the end is masked as upstream does, because the generated suffix will follow it.
         let masked = match name.strip_suffix('-') {
-            Some(rest) if prefix && self != Self::PathSegment => format!("{rest}a"),
-            _ => name.to_owned(),
+            Some(rest) if prefix && self != Self::PathSegment => &format!("{rest}a"),
+            _ => name,
         };
         match self {
-            Self::Dns1123Subdomain => dns1123_subdomain(&masked),
-            Self::Dns1123Label => dns1123_label(&masked),
-            Self::Dns1035Label => dns1035_label(&masked),
+            Self::Dns1123Subdomain => dns1123_subdomain(masked),
+            Self::Dns1123Label => dns1123_label(masked),
+            Self::Dns1035Label => dns1035_label(masked),
             Self::PathSegment => addressed(name, path_segment(name, prefix)),
         }
     }

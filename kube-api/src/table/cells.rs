@@ -13,6 +13,7 @@ use Cell::{At, By, Count, Since};
 pub(super) const NAME: Heading = ("Name", "string", 0, At("/metadata/name", Missing::Text("")));
 pub(super) const AGE: Heading = ("Age", "string", 0, Since("/metadata/creationTimestamp"));
 
+const CREATED: Heading = ("Created At", "date", 0, At("/metadata/creationTimestamp", EMPTY));
 const EMPTY: Missing = Missing::Text("");
 const NONE: Missing = Missing::Text("<none>");
 const UNKNOWN: Missing = Missing::Text("<unknown>");
@@ -57,6 +58,7 @@ fn core(kind: &str) -> Vec<Heading> {
         "Endpoints" => vec![NAME, string("Endpoints", By(|o, _| words::endpoints(o))), AGE],
         "PersistentVolume" => persistent_volume(),
         "PersistentVolumeClaim" => persistent_volume_claim(),
+        "LimitRange" => vec![NAME, CREATED],
         "ReplicationController" => replica_columns(),
         "PodTemplate" => vec![
             NAME,
@@ -124,7 +126,7 @@ fn persistent_volume() -> Vec<Heading> {
         string("Reclaim Policy", At("/spec/persistentVolumeReclaimPolicy", EMPTY)),
         string("Status", By(|o, _| words::phase(o))),
         string("Claim", By(|o, _| words::claim(o))),
-        string("StorageClass", At("/spec/storageClassName", EMPTY)),
+        string("StorageClass", By(|o, _| words::storage_class(o))),
         string("VolumeAttributesClass", At("/spec/volumeAttributesClassName", UNSET)),
         string("Reason", At("/status/reason", EMPTY)),
         AGE,
@@ -137,9 +139,12 @@ fn persistent_volume_claim() -> Vec<Heading> {
         NAME,
         string("Status", By(|o, _| words::phase(o))),
         string("Volume", At("/spec/volumeName", EMPTY)),
-        string("Capacity", At("/status/capacity/storage", EMPTY)),
-        string("Access Modes", By(|o, _| words::access_modes(o, "/status/accessModes"))),
-        string("StorageClass", At("/spec/storageClassName", EMPTY)),
+        string(
+            "Capacity",
+            By(|o, _| words::if_bound(o, words::written(&o["status"]["capacity"]["storage"], "0"))),
+        ),
+        string("Access Modes", By(|o, _| words::if_bound(o, words::access_modes(o, "/status/accessModes")))),
+        string("StorageClass", By(|o, _| words::storage_class(o))),
         string("VolumeAttributesClass", At("/spec/volumeAttributesClassName", UNSET)),
         AGE,
         wide("VolumeMode", At("/spec/volumeMode", UNSET)),
@@ -239,8 +244,8 @@ fn others(kind: &str) -> Vec<Heading> {
         "HorizontalPodAutoscaler" => vec![
             NAME,
             string("Reference", By(|o, _| words::reference(o, "/spec/scaleTargetRef"))),
-            string("Targets", By(|o, _| words::autoscaler_targets(o))),
-            string("MinPods", At("/spec/minReplicas", UNSET)),
+            string("Targets", By(|o, _| super::autoscaler::targets(o))),
+            string("MinPods", By(|o, _| words::written(&o["spec"]["minReplicas"], "<unset>").into())),
             string("MaxPods", At("/spec/maxReplicas", Missing::Zero)),
             string("Replicas", At("/status/currentReplicas", Missing::Zero)),
             AGE,
@@ -277,8 +282,8 @@ fn others(kind: &str) -> Vec<Heading> {
         ],
         "PodDisruptionBudget" => vec![
             NAME,
-            string("Min Available", At("/spec/minAvailable", Missing::Text("N/A"))),
-            string("Max Unavailable", At("/spec/maxUnavailable", Missing::Text("N/A"))),
+            string("Min Available", By(|o, _| words::written(&o["spec"]["minAvailable"], "N/A").into())),
+            string("Max Unavailable", By(|o, _| words::written(&o["spec"]["maxUnavailable"], "N/A").into())),
             integer("Allowed Disruptions", "/status/disruptionsAllowed"),
             AGE,
         ],
@@ -296,8 +301,8 @@ fn policy(kind: &str) -> Vec<Heading> {
             wide("Groups", By(|o, _| words::subjects(o, "Group"))),
             wide("ServiceAccounts", By(|o, _| words::subjects(o, "ServiceAccount"))),
         ],
-        "Role" | "ClusterRole" | "CustomResourceDefinition" => {
-            vec![NAME, ("Created At", "date", 0, At("/metadata/creationTimestamp", EMPTY))]
+        "Role" | "ClusterRole" | "CustomResourceDefinition" | "CSIStorageCapacity" => {
+            vec![NAME, CREATED]
         }
         "StorageClass" => vec![
             string("Name", By(|o, _| words::storage_class_name(o))),
@@ -334,7 +339,7 @@ fn policy(kind: &str) -> Vec<Heading> {
             integer("Value", "/value"),
             ("Global-Default", "boolean", 0, At("/globalDefault", Missing::False)),
             AGE,
-            wide("PreemptionPolicy", At("/preemptionPolicy", EMPTY)),
+            string("PreemptionPolicy", At("/preemptionPolicy", EMPTY)),
         ],
         _ => super::extensions::headings(kind),
     }

@@ -10,7 +10,6 @@ use Cell::{At, By, Count};
 
 const EMPTY: Missing = Missing::Text("");
 const NONE: Missing = Missing::Text("<none>");
-const UNSET: Missing = Missing::Text("<unset>");
 
 const fn count(name: &'static str, pointer: &'static str) -> Heading {
     (name, "integer", 0, Count(pointer))
@@ -39,11 +38,7 @@ pub(super) fn headings(kind: &str) -> Vec<Heading> {
         "IPAddress" => vec![NAME, string("ParentRef", By(|o, _| parent(o).into()))],
         "ServiceCIDR" => vec![NAME, string("CIDRs", By(|o, _| joined(o, "/spec/cidrs", "", ""))), AGE],
         "VolumeAttributesClass" => vec![NAME, string("DriverName", At("/driverName", EMPTY)), AGE],
-        "CSIStorageCapacity" => vec![
-            NAME,
-            string("StorageClassName", At("/storageClassName", EMPTY)),
-            string("Capacity", At("/capacity", UNSET)),
-        ],
+
         "ResourceClaim" => vec![NAME, string("State", By(|o, _| claim_state(o).into())), AGE],
         "ResourceSlice" => vec![
             NAME,

@@ -1,6 +1,7 @@
 //! Objects as `meta.k8s.io/v1` tables and as metadata only: what kubectl prints and what controllers that need only metadata ask for.
 
 mod age;
+mod autoscaler;
 mod cells;
 mod extensions;
 mod output;

@@ -61,7 +61,10 @@ fn columns(kind: &Kind) -> Value {
 /// The row of an object.
 pub(crate) fn row(kind: &Kind, object: &Value, include: IncludeObject, now: Timestamp) -> Value {
     let mut row = Map::new();
-    row.insert("cells".to_owned(), Value::Array(kind.printer.cells(object, now)));
+    let mut stored = (kind.printer.reads_stored && !kind.is_stored()).then(|| object.clone());
+    stored.iter_mut().for_each(|stored| kind.to_storage(stored));
+    row.insert("cells".to_owned(), kind.printer.cells(stored.as_ref().unwrap_or(object), now).into());
+    row.extend((kind.printer.conditions)(object).map(|conditions| ("conditions".to_owned(), conditions)));
     let carried = match include {
         IncludeObject::None => None,
         IncludeObject::Metadata => Some(partial_object(object)),

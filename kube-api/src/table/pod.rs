@@ -1,7 +1,7 @@
 //! The columns of pods.
 
 use jiff::Timestamp;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::cells::{AGE, NAME};
 use super::human_duration;
@@ -23,6 +23,17 @@ pub(super) fn headings() -> Vec<Heading> {
         none("Nominated Node", "/status/nominatedNodeName"),
         ("Readiness Gates", "string", 1, Cell::By(|pod, _| readiness_gates(pod))),
     ]
+}
+
+/// The conditions of the row of a pod that has ended.
+pub(super) fn completed(pod: &Value) -> Option<Value> {
+    let phase = pod["status"]["phase"].as_str()?;
+    let message = match phase {
+        "Succeeded" => "The pod has completed successfully.",
+        "Failed" => "The pod failed.",
+        _ => return None,
+    };
+    Some(json!([{"type": "Completed", "status": "True", "reason": phase, "message": message}]))
 }
 
 /// What a pod's status comes down to.

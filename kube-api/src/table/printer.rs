@@ -6,7 +6,7 @@ use std::fmt;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{cells, since};
+use super::{cells, pod, since};
 use crate::custom::Path;
 
 /// A column of a table.
@@ -75,6 +75,10 @@ impl Cell {
 pub struct Printer {
     columns: Vec<Column>,
     cells: Vec<Cell>,
+    /// Whether cells are read from objects in the version that they are stored in.
+    pub(super) reads_stored: bool,
+    /// What a row says about its object besides the cells.
+    pub(super) conditions: fn(&Value) -> Option<Value>,
 }
 
 impl fmt::Debug for Printer {
@@ -96,20 +100,24 @@ pub(super) type Heading = (&'static str, &'static str, i32, Cell);
 impl Printer {
     /// The columns of a built-in kind.
     pub fn builtin(group: &str, kind: &str) -> Self {
-        cells::headings(group, kind).map_or_else(Self::default, |headings| Self::of(&headings))
+        let printer = cells::headings(group, kind).map_or_else(Self::default, |headings| Self::of(&headings));
+        let conditions = if (group, kind) == ("", "Pod") { pod::completed } else { printer.conditions };
+        Self { reads_stored: true, conditions, ..printer }
     }
 
     fn of(headings: &[Heading]) -> Self {
         let column = |(name, ty, priority, _): &Heading| Column {
             name: Cow::Borrowed(name),
             ty,
-            format: if *name == "Name" { "name" } else { "" },
+            format: if matches!(*name, "Name" | "Attacher") { "name" } else { "" },
             description: describe(name).into(),
             priority: *priority,
         };
         Self {
             columns: headings.iter().map(column).collect(),
             cells: headings.iter().map(|(.., cell)| cell.clone()).collect(),
+            reads_stored: false,
+            conditions: |_| None,
         }
     }
 

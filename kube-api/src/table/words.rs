@@ -250,14 +250,37 @@ pub(super) fn claim(object: &Value) -> Value {
 }
 
 pub(super) fn access_modes(object: &Value, pointer: &str) -> Value {
-    let short = |mode: &Value| match mode.as_str().unwrap_or_default() {
-        "ReadWriteOnce" => "RWO",
-        "ReadOnlyMany" => "ROX",
-        "ReadWriteMany" => "RWX",
-        "ReadWriteOncePod" => "RWOP",
-        _ => "",
-    };
-    join(list(object, pointer).iter().map(short).filter(|m| !m.is_empty()), ",").into()
+    let known = [
+        ("ReadWriteOnce", "RWO"),
+        ("ReadOnlyMany", "ROX"),
+        ("ReadWriteMany", "RWX"),
+        ("ReadWriteOncePod", "RWOP"),
+    ];
+    let given = known.iter().filter(|(mode, _)| list(object, pointer).iter().any(|given| given == mode));
+    join(given.map(|(_, short)| short), ",").into()
+}
+
+/// What a claim has only through its volume.
+pub(super) fn if_bound(claim: &Value, cell: impl Into<Value>) -> Value {
+    if text(claim, "/spec/volumeName").is_empty() { "".into() } else { cell.into() }
+}
+
+/// The old annotation wins over the field.
+pub(super) fn storage_class(object: &Value) -> Value {
+    written(
+        &object["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"],
+        text(object, "/spec/storageClassName"),
+    )
+    .into()
+}
+
+/// A number or a text, as a text.
+pub(super) fn written(value: &Value, missing: &str) -> String {
+    match value {
+        Value::Null => missing.to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
 }
 
 pub(super) fn quota(object: &Value, limits: bool) -> Value {
@@ -332,25 +355,6 @@ pub(super) fn cron_last(object: &Value, now: Timestamp) -> Value {
     if last.is_none() { "<none>".into() } else { since(last, now).into() }
 }
 
-pub(super) fn autoscaler_targets(object: &Value) -> Value {
-    let target = |metric: &Value| {
-        let ty = text(metric, "/type").to_lowercase();
-        let (name, target) = (text(metric, &format!("/{ty}/name")), metric.pointer(&format!("/{ty}/target")));
-        let wanted = target.and_then(|t| t.get("averageUtilization")).and_then(Value::as_i64);
-        let wanted = wanted.map_or_else(
-            || target.map_or("<unknown>", |t| or(text(t, "/averageValue"), text(t, "/value"))).to_owned(),
-            |p| format!("{p}%"),
-        );
-        let current =
-            list(object, "/status/currentMetrics").iter().find(|c| text(c, &format!("/{ty}/name")) == name);
-        let current = current.and_then(|c| c.pointer(&format!("/{ty}/current/averageUtilization")));
-        let current = current.map_or_else(|| "<unknown>".to_owned(), |c| format!("{c}%"));
-        format!("{name}: {current}/{wanted}")
-    };
-    let all: Vec<String> = list(object, "/spec/metrics").iter().map(target).collect();
-    with_more(&all, 2)
-}
-
 pub(super) fn request_condition(object: &Value) -> Value {
     let has = |ty: &str| list(object, "/status/conditions").iter().any(|c| text(c, "/type") == ty);
     let mut status = match () {
@@ -370,9 +374,9 @@ pub(super) fn request_condition(object: &Value) -> Value {
 
 pub(super) fn subjects(object: &Value, kind: &str) -> Value {
     let subjects = list(object, "/subjects").iter().filter(|s| text(s, "/kind") == kind);
-    let name = |s: &Value| match text(s, "/namespace") {
-        "" => text(s, "/name").to_owned(),
-        namespace => format!("{namespace}/{}", text(s, "/name")),
+    let name = |s: &Value| match kind {
+        "ServiceAccount" => format!("{}/{}", text(s, "/namespace"), text(s, "/name")),
+        _ => text(s, "/name").to_owned(),
     };
     join(subjects.map(name), ", ").into()
 }

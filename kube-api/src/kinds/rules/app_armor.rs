@@ -7,19 +7,20 @@ use serde_json::Value;
 use super::object_at;
 use super::pod::{CONTAINERS, items};
 use crate::kinds::validate::annotations::{APP_ARMOR, app_armor_of};
+use crate::kinds::validate::path::Reach;
 
 /// Gives containers without a profile the one that their annotation names, unless the whole pod has it.
 pub(super) fn fields_from_annotations(pod: &mut Value) {
-    let annotations = pod.pointer("/metadata/annotations").and_then(Value::as_object).into_iter().flatten();
+    let annotations = pod.at("/metadata/annotations").and_then(Value::as_object).into_iter().flatten();
     let named: BTreeMap<String, Value> = annotations
         .filter_map(|(key, told)| {
             Some((key.strip_prefix(APP_ARMOR)?.to_owned(), app_armor_of(told.as_str()?)?))
         })
         .collect();
-    if named.is_empty() || pod.pointer("/spec/os/name").is_some_and(|os| os == "windows") {
+    if named.is_empty() || pod.at("/spec/os/name").is_some_and(|os| os == "windows") {
         return;
     }
-    let whole = pod.pointer("/spec/securityContext/appArmorProfile").cloned();
+    let whole = pod.at("/spec/securityContext/appArmorProfile").cloned();
     let Some(spec) = pod.get_mut("spec") else { return };
     for list in CONTAINERS {
         for container in items(spec, list) {

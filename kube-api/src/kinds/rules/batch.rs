@@ -3,25 +3,16 @@
 use serde_json::Value;
 
 use super::{Rules, fill, object_at, pod, text, warnings};
-use crate::kinds::validate::job as validate;
+use crate::kinds::validate::path::Reach;
 
 pub(super) fn job() -> Rules {
-    Rules {
-        default,
-        create,
-        pods: "/spec/template",
-        validate: validate::job,
-        validate_update: validate::job_update,
-        warnings: warnings::job,
-        ..Rules::NONE
-    }
+    Rules { default, create, pods: "/spec/template", warnings: warnings::job, ..Rules::NONE }
 }
 
 pub(super) fn cron_job() -> Rules {
     Rules {
         default: |o| pod::default_template(o, "/spec/jobTemplate/spec/template"),
         pods: "/spec/jobTemplate/spec/template",
-        validate: validate::cron_job,
         warnings: warnings::cron_job,
         ..Rules::NONE
     }
@@ -40,12 +31,15 @@ fn default(job: &mut Value) {
     // Who counts failures by index does not count them together; who looks at their reasons waits until they are known.
     fill(spec, "backoffLimit", if by_index { i32::MAX } else { 6 });
     fill(spec, "podReplacementPolicy", if by_reason { "Failed" } else { "TerminatingOrFailed" });
-    label(job);
+    // The pods of a new job get more labels first.
+    if spec.contains_key("selector") {
+        label(job);
+    }
 }
 
 /// A job without labels has those of its pods.
 fn label(job: &mut Value) {
-    let labels = job.pointer("/spec/template/metadata/labels").cloned();
+    let labels = job.at("/spec/template/metadata/labels").cloned();
     if let (Some(labels), Some(metadata)) = (labels, object_at(job, &["metadata"])) {
         metadata.entry("labels").or_insert(labels);
     }
@@ -53,7 +47,7 @@ fn label(job: &mut Value) {
 
 /// Unless the client brings a selector, the job selects its pods by its own uid.
 fn create(job: &mut Value) {
-    if job.pointer("/spec/manualSelector") == Some(&Value::Bool(true)) {
+    if job.at("/spec/manualSelector") == Some(&Value::Bool(true)) {
         return;
     }
     let (name, uid) = (text(job, "/metadata/name").to_owned(), text(job, "/metadata/uid").to_owned());

@@ -5,9 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use super::{Rules, fill, list, object_at, text, warnings};
-use crate::kinds::validate::object as validate;
-use crate::kinds::validate::resources::limit_range as limit_range_errors;
-use crate::kinds::validate::{claim, device};
+use crate::kinds::validate::path::Reach;
 
 pub(super) fn namespace() -> Rules {
     Rules { default: namespace_default, create: namespace_create, update: namespace_update, ..Rules::NONE }
@@ -41,25 +39,22 @@ fn namespace_create(namespace: &mut Value) {
 pub(super) fn persistent_volume() -> Rules {
     let create = |volume: &mut Value| {
         let mut status = json!({"phase": "Pending"});
-        if let Some(now) = volume.pointer("/metadata/creationTimestamp") {
+        if let Some(now) = volume.at("/metadata/creationTimestamp") {
             status["lastPhaseTransitionTime"] = now.clone();
         }
         if let Value::Object(map) = volume {
             map.insert("status".to_owned(), status);
         }
     };
-    Rules {
-        create,
-        validate: claim::persistent_volume,
-        validate_update: claim::persistent_volume_update,
-        warnings: warnings::persistent_volume,
-        ..Rules::NONE
-    }
+    Rules { create, status: same_phase, warnings: warnings::persistent_volume, ..Rules::NONE }
 }
 
-/// What is asked of devices stays as it was asked.
-pub(super) fn device_claim() -> Rules {
-    Rules { validate: device::claim, fixed: &["spec"], validate_status: device::claim_status, ..Rules::NONE }
+/// While a volume's phase stays, so does the time at which it began.
+fn same_phase(new: &mut Value, old: &Value) {
+    const SINCE: &str = "lastPhaseTransitionTime";
+    if new["status"]["phase"] == old["status"]["phase"] && new["status"][SINCE].is_null() {
+        super::restore(new, old, "status", SINCE);
+    }
 }
 
 /// A new claim waits for a volume.
@@ -73,8 +68,6 @@ pub(super) fn claim() -> Rules {
     Rules {
         create,
         update: |new, old| same_sources(new, old.get("spec")),
-        validate: claim::claim,
-        validate_update: claim::claim_update,
         warnings: warnings::claim,
         ..Rules::NONE
     }
@@ -114,31 +107,28 @@ fn same_sources(claim: &mut Value, old: Option<&Value>) {
 /// Finalizers of the specification change through the `finalize` subresource only.
 fn namespace_update(new: &mut Value, old: &Value) {
     let Some(spec) = object_at(new, &["spec"]) else { return };
-    match old.pointer("/spec/finalizers") {
+    match old.at("/spec/finalizers") {
         Some(finalizers) => spec.insert("finalizers".to_owned(), finalizers.clone()),
         None => spec.remove("finalizers"),
     };
 }
 
 pub(super) fn node() -> Rules {
-    Rules {
-        default: node_default,
-        validate: validate::node,
-        validate_update: validate::node_update,
-        ..Rules::NONE
-    }
+    Rules { default: node_default, warnings: warnings::node, ..Rules::NONE }
 }
 
 /// What a node has is what it can give, unless it says otherwise.
 fn node_default(node: &mut Value) {
-    let capacity = node.pointer("/status/capacity").cloned();
+    super::first_of(node.get_mut("spec"), ("podCIDR", "podCIDRs"), None);
+    let capacity =
+        node["status"].get("capacity").filter(|_| node["status"]["allocatable"].is_null()).cloned();
     if let (Some(capacity), Some(Value::Object(status))) = (capacity, node.get_mut("status")) {
         status.entry("allocatable").or_insert(capacity);
     }
 }
 
 pub(super) fn limit_range() -> Rules {
-    Rules { default: limit_range_default, validate: limit_range_errors, ..Rules::NONE }
+    Rules { default: limit_range_default, ..Rules::NONE }
 }
 
 /// What containers are assumed to want follows from what they may have, as far as it is not said.
@@ -156,12 +146,7 @@ fn limit_range_default(range: &mut Value) {
 }
 
 pub(super) fn secret() -> Rules {
-    Rules {
-        default: secret_default,
-        validate: validate::secret,
-        validate_update: validate::secret_update,
-        ..Rules::NONE
-    }
+    Rules { default: secret_default, warnings: warnings::secret, ..Rules::NONE }
 }
 
 /// `stringData` is written, never read: it becomes data.
@@ -177,7 +162,7 @@ fn secret_default(secret: &mut Value) {
 }
 
 pub(super) fn network_policy() -> Rules {
-    Rules { default: network_policy_default, ..Rules::NONE }
+    Rules { default: network_policy_default, warnings: warnings::network_policy, ..Rules::NONE }
 }
 
 fn network_policy_default(policy: &mut Value) {
@@ -191,7 +176,7 @@ fn network_policy_default(policy: &mut Value) {
 }
 
 pub(super) fn role_binding() -> Rules {
-    Rules { default: role_binding_default, validate_update: validate::role_binding_update, ..Rules::NONE }
+    Rules { default: role_binding_default, ..Rules::NONE }
 }
 
 /// Users and groups belong to the RBAC group, service accounts to the core group.

@@ -9,8 +9,6 @@ pub(super) fn rules() -> Rules {
         default: check::default,
         create: check::note_stored,
         update: |new, _| check::note_stored(new),
-        validate: check::validate,
-        validate_update: check::validate_update,
         warnings: check::warnings,
         ..Rules::NONE
     }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Rules, object_at};
-use crate::kinds::validate::{certificate, cluster_network, object};
+use crate::kinds::validate::path::Reach;
 
 const WEBHOOKS: &str = r#"
     webhooks[].failurePolicy = "Fail"
@@ -66,13 +66,11 @@ pub(super) fn defaults(group: &str, kind: &str) -> &'static str {
 /// What these kinds have beyond their lines in the tables.
 pub(super) fn own(group: &str, kind: &str) -> Option<Rules> {
     Some(match (group, kind) {
-        ("networking.k8s.io", "IPAddress") => Rules { fixed: &["spec.parentRef"], ..Rules::NONE },
-        ("networking.k8s.io", "ServiceCIDR") => {
-            Rules { validate_update: cluster_network::ranges_update, ..Rules::NONE }
-        }
-        ("storage.k8s.io", "VolumeAttributesClass") => {
-            Rules { validate_update: object::volume_attributes_class_update, ..Rules::NONE }
-        }
+        ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy")
+        | ("flowcontrol.apiserver.k8s.io", _)
+        | ("networking.k8s.io", "ServiceCIDR")
+        | ("resource.k8s.io", "ResourceClaim")
+        | ("storage.k8s.io", "VolumeAttachment") => Rules { status: only_status, ..Rules::NONE },
         ("apiregistration.k8s.io", "APIService") => api_service(),
         ("certificates.k8s.io", "CertificateSigningRequest") => certificate_request(),
         _ => return None,
@@ -82,8 +80,8 @@ pub(super) fn own(group: &str, kind: &str) -> Option<Rules> {
 /// What this server answers itself is available from the start.
 fn api_service() -> Rules {
     let create = |service: &mut Value| {
-        let since = service.pointer("/metadata/creationTimestamp").cloned().unwrap_or_default();
-        if service.pointer("/spec/service").is_some_and(|service| !service.is_null()) {
+        let since = service.at("/metadata/creationTimestamp").cloned().unwrap_or_default();
+        if service.at("/spec/service").is_some_and(|service| !service.is_null()) {
             return;
         }
         if let Some(status) = object_at(service, &["status"]) {
@@ -104,5 +102,12 @@ fn certificate_request() -> Rules {
             new.insert("spec".to_owned(), spec.clone());
         }
     };
-    Rules { update, validate_status: certificate::signed, ..Rules::NONE }
+    Rules { update, ..Rules::NONE }
+}
+
+/// Whoever reports on these has no say in their metadata.
+fn only_status(new: &mut Value, old: &Value) {
+    for key in ["labels", "annotations", "finalizers"] {
+        super::restore(new, old, "metadata", key);
+    }
 }

@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use super::pod::items;
+use crate::kinds::validate::path::Reach;
 
 /// Lists of keys, and what a selector demands of them.
 const KEYS: [(&str, &str); 2] = [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")];
@@ -14,7 +15,7 @@ pub(super) fn merge(pod: &mut Value) {
     if spec.get("affinity").is_none() && spec.get("topologySpreadConstraints").is_none() {
         return;
     }
-    let labels = pod.pointer("/metadata/labels").cloned().unwrap_or_default();
+    let labels = pod.at("/metadata/labels").cloned().unwrap_or_default();
     let Some(spec) = pod.get_mut("spec") else { return };
     for kind in ["/affinity/podAffinity", "/affinity/podAntiAffinity"] {
         let Some(affinity) = spec.pointer_mut(kind) else { continue };

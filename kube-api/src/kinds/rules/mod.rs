@@ -6,6 +6,7 @@ mod configuration;
 mod defaults;
 mod definition;
 mod extensions;
+mod fields;
 mod label_keys;
 mod lifecycle;
 mod pod;
@@ -13,6 +14,7 @@ mod reference;
 mod service;
 mod stored;
 mod tables;
+mod tidy;
 mod warnings;
 mod workload;
 
@@ -21,12 +23,13 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::validate::checks::Checks;
-use super::validate::{Errors, device, endpoints, object, quota, tables as checks};
+use super::validate::tables::Table;
 use super::{Lifecycle, Strategy, convert};
 use crate::field::FieldError;
 use crate::schema::SchemaRef;
 use defaults::Defaults;
+use fields::{fill, first_of, list, object_at, restore, text};
+pub(super) use pod::quality_of_service;
 
 /// A strategy made of functions; each row names those it needs.
 struct Rules {
@@ -42,14 +45,12 @@ struct Rules {
     /// What objects with such a place look like.
     schema: Option<SchemaRef>,
     update: fn(&mut Value, &Value),
-    /// Checks that are plain facts, see [`Checks`].
-    checks: Checks,
-    /// Checks that depend on other fields; run after the plain ones.
-    validate: fn(&Value) -> Vec<FieldError>,
-    /// Fields that no update changes.
-    fixed: &'static [&'static str],
-    validate_update: fn(&Value, &Value) -> Vec<FieldError>,
-    validate_status: fn(&Value, &Value) -> Vec<FieldError>,
+    /// Restores what an update of the status may not touch.
+    status: fn(&mut Value, &Value),
+    /// What is taken out or rounded when an object comes in.
+    tidy: &'static [tidy::Line],
+    deprecation: Option<&'static str>,
+    checks: Table,
     warnings: fn(&Value) -> Vec<String>,
     lifecycle: Lifecycle,
     grace: fn(&Value) -> Option<i64>,
@@ -72,26 +73,15 @@ impl Rules {
         pods: "",
         schema: None,
         update: |_, _| {},
-        checks: Checks::NONE,
-        validate: |_| Vec::new(),
-        fixed: &[],
-        validate_update: |_, _| Vec::new(),
-        validate_status: |_, _| Vec::new(),
+        status: |_, _| {},
+        tidy: &[],
+        deprecation: None,
+        checks: Table::NONE,
         warnings: |_| Vec::new(),
         lifecycle: Lifecycle::DEFAULT,
         grace: |_| None,
         versions: convert::SAME,
     };
-}
-
-impl Rules {
-    /// What is wrong with the differences between two objects.
-    fn changes(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut errors = Errors::default();
-        self.fixed.iter().for_each(|path| errors.immutable(new, old, path));
-        errors.0.extend((self.validate_update)(new, old));
-        errors.0
-    }
 }
 
 /// The bytes of all warnings about an object. They travel in headers, of which clients read only so much.
@@ -103,6 +93,7 @@ impl Strategy for Rules {
     }
 
     fn default(&self, object: &mut Value) {
+        tidy::apply(self.tidy, object);
         self.defaults.apply(object);
         (self.default)(object);
     }
@@ -119,19 +110,24 @@ impl Strategy for Rules {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut errors = Errors::default();
-        self.checks.apply(&mut errors, object, "");
-        errors.0.extend((self.validate)(object));
-        errors.0
+        self.checks.object(object)
+    }
+
+    fn prepare_status_update(&self, new: &mut Value, old: &Value) {
+        (self.status)(new, old);
+    }
+
+    fn deprecation(&self) -> Option<&str> {
+        self.deprecation
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut found = self.changes(new, old);
+        let mut found = self.checks.changes(new, old);
         if !found.is_empty() {
             // What is filled in today may not have been when the object was stored; that is no change.
             let mut old = old.clone();
             self.default(&mut old);
-            let real = self.changes(new, &old);
+            let real = self.checks.changes(new, &old);
             found.retain(|error| {
                 real.iter().any(|other| (other.kind, &other.path) == (error.kind, &error.path))
             });
@@ -149,7 +145,7 @@ impl Strategy for Rules {
     }
 
     fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        (self.validate_status)(new, old)
+        self.checks.status(new, old)
     }
 
     fn lifecycle(&self) -> Lifecycle {
@@ -169,16 +165,11 @@ impl Strategy for Rules {
     }
 }
 
-/// The strategy of a built-in kind; `None`: it has no rules of its own.
+/// The strategy of a built-in kind.
 pub(super) fn strategy(group: &str, kind: &str) -> Option<Arc<dyn Strategy>> {
-    let (defaults, checks) = (tables::defaults(group, kind), checks::checks(group, kind));
+    let (defaults, checks) = (tables::defaults(group, kind), Table::builtin(group, kind));
     let (lifecycle, versions) = (lifecycle::lifecycle(group, kind), convert::versions(group, kind));
-    let is_plain = lifecycle == Lifecycle::DEFAULT && versions.is_none();
-    let rules = match own(group, kind) {
-        Some(rules) => rules,
-        None if defaults.is_empty() && checks.is_empty() && is_plain => return None,
-        None => Rules::NONE,
-    };
+    let rules = Rules { tidy: tidy::lines(group, kind), ..own(group, kind).unwrap_or(Rules::NONE) };
     let schema = if rules.pods.is_empty() { None } else { schema_of(group, kind) };
     let versions = versions.unwrap_or(convert::SAME);
     Some(Arc::new(Rules { defaults, checks, schema, lifecycle, versions, ..rules }))
@@ -195,52 +186,29 @@ fn own(group: &str, kind: &str) -> Option<Rules> {
         ("", "PersistentVolumeClaim") => configuration::claim(),
         ("", "Secret") => configuration::secret(),
         ("", "LimitRange") => configuration::limit_range(),
-        ("", "ResourceQuota") => Rules {
-            validate: quota::resource_quota,
-            validate_update: quota::resource_quota_update,
+        ("", "PodTemplate") => Rules {
+            default: |o| pod::default_template(o, "/template"),
+            pods: "/template",
+            warnings: warnings::lone_template,
             ..Rules::NONE
         },
-        ("", "PodTemplate") => {
-            Rules { default: |o| pod::default_template(o, "/template"), pods: "/template", ..Rules::NONE }
-        }
         ("", "ReplicationController") => workload::replication_controller(),
-        ("", "ConfigMap") => {
-            Rules { validate: object::config_map, validate_update: object::config_map_update, ..Rules::NONE }
-        }
-        ("", "Event") => Rules { validate: object::event, ..Rules::NONE },
         ("", "Endpoints") => {
-            Rules { validate: endpoints::endpoints, warnings: warnings::endpoints, ..Rules::NONE }
+            Rules { warnings: warnings::endpoints, deprecation: Some(warnings::ENDPOINTS), ..Rules::NONE }
         }
-        ("discovery.k8s.io", "EndpointSlice") => Rules {
-            validate: endpoints::endpoint_slice,
-            fixed: &["addressType"],
-            warnings: warnings::endpoint_slice,
-            ..Rules::NONE
-        },
-        ("coordination.k8s.io", "Lease") => Rules { validate: object::lease, ..Rules::NONE },
-        ("scheduling.k8s.io", "PriorityClass") => {
-            Rules { validate_update: object::priority_class_update, ..Rules::NONE }
-        }
-        ("storage.k8s.io", "StorageClass") => {
-            Rules { validate_update: object::storage_class_update, ..Rules::NONE }
-        }
+        ("discovery.k8s.io", "EndpointSlice") => Rules { warnings: warnings::endpoint_slice, ..Rules::NONE },
         ("apps", "Deployment") => workload::deployment(),
-        ("apps", "ReplicaSet") => workload::replica_set(),
+        ("apps", "ReplicaSet" | "StatefulSet") => workload::with_template(),
         ("apps", "DaemonSet") => workload::daemon_set(),
-        ("apps", "StatefulSet") => workload::stateful_set(),
         ("batch", "Job") => batch::job(),
         ("batch", "CronJob") => batch::cron_job(),
-        ("resource.k8s.io", "ResourceClaim") => configuration::device_claim(),
-        ("resource.k8s.io", "ResourceClaimTemplate") => {
-            Rules { validate: device::claim_template, fixed: &["spec"], ..Rules::NONE }
+        ("autoscaling", "HorizontalPodAutoscaler") => {
+            Rules { default: convert::autoscaler::default, ..Rules::NONE }
         }
         ("networking.k8s.io", "NetworkPolicy") => configuration::network_policy(),
         ("rbac.authorization.k8s.io", "RoleBinding" | "ClusterRoleBinding") => configuration::role_binding(),
         ("networking.k8s.io", "Ingress") => Rules { warnings: warnings::ingress, ..Rules::NONE },
-        ("networking.k8s.io", "IngressClass") => Rules { fixed: &["spec.controller"], ..Rules::NONE },
-        ("node.k8s.io", "RuntimeClass") => Rules { fixed: &["handler"], ..Rules::NONE },
         ("apiextensions.k8s.io", "CustomResourceDefinition") => definition::rules(),
-        ("apps", "ControllerRevision") => Rules { fixed: &["data"], ..Rules::NONE },
         _ => return extensions::own(group, kind),
     })
 }
@@ -249,36 +217,4 @@ fn own(group: &str, kind: &str) -> Option<Rules> {
 fn schema_of(group: &str, kind: &str) -> Option<SchemaRef> {
     let package = if group.is_empty() { "core" } else { group };
     crate::schema::builtin(&format!("io.k8s.api.{package}.v1.{kind}"))
-}
-
-/// The object at a JSON pointer, made (with everything above it) when it is not there.
-fn object_at<'v>(value: &'v mut Value, path: &[&str]) -> Option<&'v mut serde_json::Map<String, Value>> {
-    let mut at = value;
-    for key in path {
-        if at.is_null() {
-            *at = Value::Object(serde_json::Map::new());
-        }
-        at = at.as_object_mut()?.entry(*key).or_insert(Value::Null);
-    }
-    if at.is_null() {
-        *at = Value::Object(serde_json::Map::new());
-    }
-    at.as_object_mut()
-}
-
-/// Inserts a value where none (or only null or the empty string) is.
-fn fill(map: &mut serde_json::Map<String, Value>, key: &str, value: impl Into<Value>) {
-    if map.get(key).is_none_or(|v| v.is_null() || v == "") {
-        map.insert(key.to_owned(), value.into());
-    }
-}
-
-/// The text at a JSON pointer; empty when there is none.
-fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// The list at a JSON pointer; empty when there is none.
-fn list<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
-    value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }

@@ -7,10 +7,9 @@ use serde_json::{Value, json};
 
 use super::defaults::Defaults;
 use super::reference::is_latest;
-use super::{Rules, app_armor, label_keys, list, tables, warnings};
+use super::{Rules, app_armor, label_keys, list, tables, tidy, warnings};
 use crate::admission::totals::{is_shared, of_containers};
-use crate::kinds::validate::pod::pod;
-use crate::kinds::validate::pod_update::pod_update;
+use crate::kinds::validate::path::Reach;
 use crate::quantity::Quantity;
 
 static SPEC: LazyLock<Defaults> = LazyLock::new(|| Defaults::parse(tables::POD_SPEC));
@@ -19,15 +18,7 @@ static SPEC: LazyLock<Defaults> = LazyLock::new(|| Defaults::parse(tables::POD_S
 pub(super) const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
 pub(super) fn rules() -> Rules {
-    Rules {
-        default,
-        create,
-        pods: "/spec",
-        validate: pod,
-        validate_update: pod_update,
-        warnings: warnings::pod,
-        ..Rules::NONE
-    }
+    Rules { default, create, pods: "/spec", status: same_class, warnings: warnings::pod, ..Rules::NONE }
 }
 
 /// Fills in the specification of the template at a JSON pointer.
@@ -42,9 +33,23 @@ pub(super) fn default_template(object: &mut Value, pointer: &str) {
     }
 }
 
+/// A status that says nothing about the class leaves it as it is.
+fn same_class(new: &mut Value, old: &Value) {
+    if new["status"]["qosClass"].is_null() {
+        super::restore(new, old, "status", "qosClass");
+    }
+}
+
 fn default(pod: &mut Value) {
+    super::first_of(pod.get_mut("status"), ("podIP", "podIPs"), Some("ip"));
     let Some(spec) = pod.get_mut("spec") else { return };
     default_spec(spec);
+    if let Some(grace) = spec
+        .get_mut("terminationGracePeriodSeconds")
+        .filter(|grace| grace.as_i64().is_some_and(i64::is_negative))
+    {
+        *grace = 1.into();
+    }
     let host_network = spec.get("hostNetwork") == Some(&Value::Bool(true));
     for key in ["containers", "initContainers"] {
         for container in items(spec, key) {
@@ -91,6 +96,7 @@ pub(super) fn items<'v>(object: &'v mut Value, key: &str) -> impl Iterator<Item 
 }
 
 fn default_spec(spec: &mut Value) {
+    tidy::apply(tidy::POD_SPEC, spec);
     SPEC.apply(spec);
     for key in CONTAINERS {
         for container in items(spec, key) {
@@ -133,7 +139,7 @@ fn pull_policy(holder: &mut Value, image: &str, policy: &str) {
 }
 
 fn requests_from_limits(container: &mut Value) {
-    let limits = container.pointer("/resources/limits").and_then(Value::as_object).cloned();
+    let limits = container.at("/resources/limits").and_then(Value::as_object).cloned();
     let Some(limits) = limits.filter(|l| !l.is_empty()) else { return };
     let Some(requests) = super::object_at(container, &["resources", "requests"]) else { return };
     for (resource, quantity) in limits {
@@ -160,7 +166,8 @@ fn create(pod: &mut Value) {
     let mut status = json!({"phase": "Pending", "qosClass": class});
     if !list(pod, "/spec/schedulingGates").is_empty() {
         status["conditions"] = json!([{
-            "type": "PodScheduled", "status": "False", "lastProbeTime": null, "lastTransitionTime": null,
+            "type": "PodScheduled", "status": "False", "lastProbeTime": null,
+            "lastTransitionTime": pod["metadata"]["creationTimestamp"],
             "reason": "SchedulingGated", "message": "Scheduling is blocked due to non-empty scheduling gates",
         }]);
     }
@@ -171,15 +178,15 @@ fn create(pod: &mut Value) {
 
 /// `Guaranteed` when every container's CPU and memory limits are given and equal the requests, `BestEffort` when nothing
 /// is given, otherwise `Burstable`.
-fn quality_of_service(spec: &Value) -> &'static str {
+pub(in crate::kinds) fn quality_of_service(spec: &Value) -> &'static str {
     let (mut requests, mut limits) = (BTreeMap::new(), BTreeMap::new());
     let mut guaranteed = true;
     // A pod that has resources as a whole is judged by them.
     let whole = spec.get("resources").map(|_| spec);
     let containers = list(spec, "/containers").iter().chain(list(spec, "/initContainers"));
     for holder in whole.into_iter().chain(containers.filter(|_| whole.is_none())) {
-        add(&mut requests, holder.pointer("/resources/requests"));
-        let limited = add(&mut limits, holder.pointer("/resources/limits"));
+        add(&mut requests, holder.at("/resources/requests"));
+        let limited = add(&mut limits, holder.at("/resources/limits"));
         guaranteed &= limited == 2;
     }
     if requests.is_empty() && limits.is_empty() {

@@ -6,20 +6,9 @@ use serde_json::{Map, Value, json};
 
 use super::{Rules, list, object_at, text, warnings};
 use crate::allocate::needs;
-use crate::kinds::validate::balancer;
-use crate::kinds::validate::service::{service, service_update};
 
 pub(super) fn rules() -> Rules {
-    Rules {
-        default,
-        create,
-        update,
-        validate: service,
-        validate_update: service_update,
-        validate_status: balancer::status_update,
-        warnings: warnings::service,
-        ..Rules::NONE
-    }
+    Rules { default, create, update, warnings: warnings::service, ..Rules::NONE }
 }
 
 fn default(service: &mut Value) {

@@ -6,12 +6,13 @@
 use serde_json::Value;
 
 use super::{Rules, Strategy};
+use crate::kinds::validate::path::Reach;
 use crate::schema::FieldValidation;
 
 /// Puts back the part of `old` at this place if the new one means the same.
 pub(super) fn keep(rules: &Rules, place: &str, new: &mut Value, old: &Value) {
-    let Some(then) = old.pointer(place) else { return };
-    if new.pointer(place) == Some(then) {
+    let Some(then) = old.at(place) else { return };
+    if new.at(place) == Some(then) {
         return;
     }
     // The way of the new object: what its shape drops, and what defaults add.
@@ -20,7 +21,7 @@ pub(super) fn keep(rules: &Rules, place: &str, new: &mut Value, old: &Value) {
         _ = schema.check(&mut filled, &[], FieldValidation::Ignore);
     }
     rules.default(&mut filled);
-    if let (Some(now), Some(filled)) = (new.pointer_mut(place), filled.pointer(place))
+    if let (Some(now), Some(filled)) = (new.pointer_mut(place), filled.at(place))
         && now == filled
     {
         now.clone_from(then);

@@ -15,6 +15,7 @@ pub(super) const POD_SPEC: &str = r#"
     {containers,initContainers,ephemeralContainers}[].resources = {}
     {containers,initContainers,ephemeralContainers}[].ports[].protocol = "TCP"
     {containers,initContainers,ephemeralContainers}[].env[].valueFrom.fieldRef.apiVersion = "v1"
+    {containers,initContainers,ephemeralContainers}[].env[].valueFrom.fileKeyRef.optional = false
     {containers,initContainers,ephemeralContainers}[].env[].valueFrom.resourceFieldRef.divisor = "0"
     {containers,initContainers}[].{livenessProbe,readinessProbe,startupProbe}.timeoutSeconds ~= 1
     {containers,initContainers}[].{livenessProbe,readinessProbe,startupProbe}.periodSeconds ~= 10
@@ -111,10 +112,8 @@ const CSI_DRIVER: &str = r#"
     spec.volumeLifecycleModes = ["Persistent"]
 "#;
 
-/// The first version knows nothing but the utilization of CPU.
 const AUTOSCALER: &str = r#"
     spec!.minReplicas = 1
-    (apiVersion=autoscaling/v1).spec.targetCPUUtilizationPercentage = 80
     (apiVersion=autoscaling/v2).spec.metrics = [{"type":"Resource","resource":{"name":"cpu","target":{"type":"Utilization","averageUtilization":80}}}]
     spec.behavior.{scaleUp,scaleDown}!.selectPolicy = "Max"
     spec.behavior.scaleUp.stabilizationWindowSeconds = 0

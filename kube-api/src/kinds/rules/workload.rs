@@ -3,47 +3,22 @@
 use serde_json::Value;
 
 use super::{Rules, pod, warnings};
-use crate::field::FieldError;
-use crate::kinds::validate::workload as validate;
+use crate::kinds::validate::path::Reach;
 
 fn default_template(object: &mut Value) {
     pod::default_template(object, "/spec/template");
 }
 
-/// A template, a selector that never changes, and these checks.
-fn with_template(validate: fn(&Value) -> Vec<FieldError>) -> Rules {
-    Rules {
-        default: default_template,
-        pods: "/spec/template",
-        validate,
-        fixed: &["spec.selector"],
-        warnings: warnings::template,
-        ..Rules::NONE
-    }
+pub(super) fn with_template() -> Rules {
+    Rules { default: default_template, pods: "/spec/template", warnings: warnings::template, ..Rules::NONE }
 }
 
 pub(super) fn deployment() -> Rules {
-    with_template(validate::deployment)
-}
-
-pub(super) fn replica_set() -> Rules {
-    with_template(validate::replica_set)
-}
-
-pub(super) fn stateful_set() -> Rules {
-    Rules {
-        fixed: &[],
-        validate_update: validate::stateful_set_update,
-        ..with_template(validate::stateful_set)
-    }
+    Rules { status: |new, old| super::restore(new, old, "metadata", "labels"), ..with_template() }
 }
 
 pub(super) fn daemon_set() -> Rules {
-    Rules {
-        create: |set| set_generation(set, 1),
-        update: count_templates,
-        ..with_template(validate::daemon_set)
-    }
+    Rules { create: |set| set_generation(set, 1), update: count_templates, ..with_template() }
 }
 
 /// Tells how often the template of a daemon set has changed; controllers of old read it.
@@ -56,27 +31,20 @@ fn set_generation(set: &mut Value, generation: i64) {
 }
 
 fn count_templates(new: &mut Value, old: &Value) {
-    let annotations = old.pointer("/metadata/annotations");
+    let annotations = old.at("/metadata/annotations");
     let before = annotations.and_then(|annotations| annotations.get(GENERATION)?.as_str()?.parse().ok());
-    let changed = new.pointer("/spec/template") != old.pointer("/spec/template");
+    let changed = new.at("/spec/template") != old.at("/spec/template");
     set_generation(new, before.unwrap_or(1).max(1) + i64::from(changed));
 }
 
 pub(super) fn replication_controller() -> Rules {
-    Rules {
-        default: default_controller,
-        pods: "/spec/template",
-        validate: validate::replication_controller,
-        warnings: warnings::template,
-        ..Rules::NONE
-    }
+    Rules { default: default_controller, pods: "/spec/template", warnings: warnings::template, ..Rules::NONE }
 }
 
 /// Selector and labels default to the template's labels.
 fn default_controller(object: &mut Value) {
     default_template(object);
-    let Some(labels) = object.pointer("/spec/template/metadata/labels").filter(|l| l.is_object()).cloned()
-    else {
+    let Some(labels) = object.at("/spec/template/metadata/labels").filter(|l| l.is_object()).cloned() else {
         return;
     };
     for (path, key) in [("spec", "selector"), ("metadata", "labels")] {

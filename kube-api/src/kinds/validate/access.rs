@@ -4,9 +4,8 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use super::checks::Check::{Format, Required, Supported, With};
-use super::checks::{Checks, Line};
-use super::{Errors, formats, items, label_selector, names, text};
+use super::check::Check::{Format, Required, Supported, Update, With};
+use super::{Checks, Errors, Line, Path, formats, items, label_selector, names, text};
 use crate::field::FieldError;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -26,6 +25,7 @@ pub(super) const ROLE_BINDING: &[Line] = &[
     ("roleRef!.name", Required("")),
     ("roleRef!.name", Format(formats::path_segment)),
     ("subjects[]", With(subject)),
+    ("roleRef", Update(same_role)),
 ];
 pub(super) const CLUSTER_ROLE_BINDING: &[Line] = &[
     ("roleRef!.apiGroup", Supported(&[GROUP])),
@@ -33,22 +33,19 @@ pub(super) const CLUSTER_ROLE_BINDING: &[Line] = &[
     ("roleRef!.name", Required("")),
     ("roleRef!.name", Format(formats::path_segment)),
     ("subjects[]", With(cluster_subject)),
+    ("roleRef", Update(same_role)),
 ];
 
-fn namespaced_rule(errors: &mut Errors, rule_: &Value, path: &str) {
+fn namespaced_rule(errors: &mut Errors, rule_: &Value, path: &Path<'_>) {
     if !items(rule_, "nonResourceURLs").is_empty() {
         let detail = "namespaced rules cannot apply to non-resource URLs";
-        errors.add(FieldError::invalid(
-            format!("{path}.nonResourceURLs"),
-            rule_["nonResourceURLs"].clone(),
-            detail,
-        ));
+        errors.add(FieldError::invalid(path.to("nonResourceURLs"), rule_["nonResourceURLs"].clone(), detail));
     }
     rule(errors, rule_, path);
 }
 
 /// What may be done with resources, or with addresses of the server, but not with both.
-fn rule(errors: &mut Errors, rule: &Value, path: &str) {
+fn rule(errors: &mut Errors, rule: &Value, path: &Path<'_>) {
     static OF_RESOURCES: LazyLock<Checks> = LazyLock::new(|| {
         Checks::new(&[
             ("apiGroups", Required("resource rules must supply at least one api group")),
@@ -58,21 +55,17 @@ fn rule(errors: &mut Errors, rule: &Value, path: &str) {
     let given = |key: &str| !items(rule, key).is_empty();
     if !given("verbs") {
         let detail = "verbs must contain at least one value";
-        errors.add(FieldError::required(format!("{path}.verbs"), detail));
+        errors.add(FieldError::required(path.to("verbs"), detail));
     }
     if !given("nonResourceURLs") {
         OF_RESOURCES.apply(errors, rule, path);
     } else if given("apiGroups") || given("resources") || given("resourceNames") {
         let detail = "rules cannot apply to both regular resources and non-resource URLs";
-        errors.add(FieldError::invalid(
-            format!("{path}.nonResourceURLs"),
-            rule["nonResourceURLs"].clone(),
-            detail,
-        ));
+        errors.add(FieldError::invalid(path.to("nonResourceURLs"), rule["nonResourceURLs"].clone(), detail));
     }
 }
 
-fn subject(errors: &mut Errors, subject: &Value, path: &str) {
+fn subject(errors: &mut Errors, subject: &Value, path: &Path<'_>) {
     errors.required(subject, path, "name");
     let (kind, group) = (text(subject, "kind"), text(subject, "apiGroup"));
     let expected = match kind {
@@ -80,7 +73,7 @@ fn subject(errors: &mut Errors, subject: &Value, path: &str) {
         "User" | "Group" => GROUP,
         _ => {
             let known = ["ServiceAccount", "User", "Group"];
-            return errors.add(FieldError::not_supported(format!("{path}.kind"), kind, &known));
+            return errors.add(FieldError::not_supported(path.to("kind"), kind, &known));
         }
     };
     let name = text(subject, "name");
@@ -88,14 +81,21 @@ fn subject(errors: &mut Errors, subject: &Value, path: &str) {
         errors.format(path, "name", name, names::dns1123_subdomain);
     }
     if group != expected {
-        errors.add(FieldError::not_supported(format!("{path}.apiGroup"), group, &[expected]));
+        errors.add(FieldError::not_supported(path.to("apiGroup"), group, &[expected]));
     }
 }
 
 /// A binding without a namespace cannot know an account's.
-fn cluster_subject(errors: &mut Errors, of: &Value, path: &str) {
+fn cluster_subject(errors: &mut Errors, of: &Value, path: &Path<'_>) {
     subject(errors, of, path);
     if text(of, "kind") == "ServiceAccount" {
         errors.required(of, path, "namespace");
     }
+}
+
+/// A binding may get other subjects, but it never grants another role.
+fn same_role(now: &Value, then: &Value) -> Vec<FieldError> {
+    let refusal =
+        || FieldError::invalid_struct("roleRef", &["apiGroup", "kind", "name"], now, "cannot change roleRef");
+    (now != then).then(refusal).into_iter().collect()
 }

@@ -5,9 +5,8 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use super::checks::Check::{AtLeast, Known, Required, Supported, With};
-use super::checks::{Check, Checks};
-use super::{Errors, each, items, label_selector, names, number, text};
+use super::check::Check::{AtLeast, Known, Required, Supported, Text, With};
+use super::{Check, Checks, Errors, Path, each, items, label_selector, names, number, text};
 use crate::field::FieldError;
 
 const POLICIES: &[&str] = &["Honor", "Ignore"];
@@ -41,13 +40,13 @@ static SPREAD: LazyLock<Checks> = LazyLock::new(|| {
 });
 
 /// The affinity of a pod's specification.
-pub(super) fn affinity(errors: &mut Errors, spec: &Value, path: &str) {
+pub(super) fn affinity(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     if let Some(affinity) = spec.get("affinity") {
-        AFFINITY.apply(errors, affinity, &format!("{path}.affinity"));
+        AFFINITY.apply(errors, affinity, &path.to("affinity"));
     }
 }
 
-fn weight(errors: &mut Errors, weight: &Value, path: &str) {
+fn weight(errors: &mut Errors, weight: &Value, path: &Path<'_>) {
     if weight.as_i64().is_some_and(|weight| !(1..=100).contains(&weight)) {
         errors.add(FieldError::invalid(path, weight.clone(), "must be in the range 1-100"));
     }
@@ -59,45 +58,41 @@ static TERM: LazyLock<Checks> = LazyLock::new(|| {
         ("namespaceSelector", With(label_selector)),
         ("namespaces", With(namespaces)),
         ("topologyKey", Required("can not be empty")),
-        ("topologyKey", With(topology_key)),
+        ("topologyKey", Text(names::label_key)),
     ])
 });
 
 /// Upstream's complaints name no element, and the list in the singular.
-fn namespaces(errors: &mut Errors, namespaces: &Value, path: &str) {
+fn namespaces(errors: &mut Errors, namespaces: &Value, path: &Path<'_>) {
     for namespace in namespaces.as_array().into_iter().flatten() {
         let complaints = names::dns1123_label(namespace.as_str().unwrap_or_default());
-        errors.complaints(path.trim_end_matches('s'), namespace, complaints);
+        errors.complaints(&path.called("namespace"), namespace, complaints);
     }
 }
 
-fn topology_key(errors: &mut Errors, key: &Value, path: &str) {
-    errors.complaints(path, key, names::label_key(key.as_str().unwrap_or_default()));
-}
-
-fn term(errors: &mut Errors, term: &Value, path: &str) {
+fn term(errors: &mut Errors, term: &Value, path: &Path<'_>) {
     TERM.apply(errors, term, path);
 }
 
-pub(super) fn node_selector(errors: &mut Errors, selector: &Value, path: &str) {
+pub(super) fn node_selector(errors: &mut Errors, selector: &Value, path: &Path<'_>) {
     if items(selector, "nodeSelectorTerms").is_empty() {
         let detail = "must have at least one node selector term";
-        errors.add(FieldError::required(format!("{path}.nodeSelectorTerms"), detail));
+        errors.add(FieldError::required(path.to("nodeSelectorTerms"), detail));
     }
     for (path, term) in each(selector, path, "nodeSelectorTerms") {
         node_term(errors, term, &path, true);
     }
 }
 
-fn preference(errors: &mut Errors, term: &Value, path: &str) {
+fn preference(errors: &mut Errors, term: &Value, path: &Path<'_>) {
     node_term(errors, term, path, false);
 }
 
 /// `strict`: values must be such that a node's label can have them.
-fn node_term(errors: &mut Errors, term: &Value, path: &str, strict: bool) {
+fn node_term(errors: &mut Errors, term: &Value, path: &Path<'_>, strict: bool) {
     for (path, demand) in each(term, path, "matchExpressions") {
         let count = items(demand, "values").len();
-        let values = || format!("{path}.values");
+        let values = || path.to("values");
         match text(demand, "operator") {
             "In" | "NotIn" if count == 0 => {
                 let detail = "must be specified when `operator` is 'In' or 'NotIn'";
@@ -125,20 +120,24 @@ fn node_term(errors: &mut Errors, term: &Value, path: &str, strict: bool) {
             errors.add(no_operator(&path, operator));
         } else if items(demand, "values").len() != 1 {
             let detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
-            errors.add(FieldError::required(format!("{path}.values"), detail));
+            errors.add(FieldError::required(path.to("values"), detail));
         }
         if key != "metadata.name" {
-            errors.add(FieldError::invalid(format!("{path}.key"), key, "not a valid field selector key"));
+            errors.add(FieldError::invalid(path.to("key"), key, "not a valid field selector key"));
+            continue;
+        }
+        for (path, name) in each(demand, &path, "values") {
+            errors.complaints(&path, name, names::dns1123_subdomain(name.as_str().unwrap_or_default()));
         }
     }
 }
 
-fn no_operator(path: &str, operator: &str) -> FieldError {
-    FieldError::invalid(format!("{path}.operator"), operator, "not a valid selector operator")
+fn no_operator(path: &Path<'_>, operator: &str) -> FieldError {
+    FieldError::invalid(path.to("operator"), operator, "not a valid selector operator")
 }
 
 /// How the pods of a specification spread.
-pub(super) fn spread(errors: &mut Errors, spec: &Value, path: &str) {
+pub(super) fn spread(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     // Of several that are alike, all but the last are complained about.
     let last: BTreeMap<_, usize> =
         items(spec, "topologySpreadConstraints").iter().map(spreads).zip(0..).collect();
@@ -151,7 +150,7 @@ pub(super) fn spread(errors: &mut Errors, spec: &Value, path: &str) {
         }
         if let Some(least) = number(constraint, "minDomains").filter(|_| action != "DoNotSchedule") {
             let detail = format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}");
-            errors.add(FieldError::invalid(format!("{path}.minDomains"), least, detail));
+            errors.add(FieldError::invalid(path.to("minDomains"), least, detail));
         }
     }
 }

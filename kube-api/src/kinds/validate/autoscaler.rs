@@ -4,150 +4,173 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use super::checks::Check::{AtLeast, AtMost, Format, Known, Required, With};
-use super::checks::{Checks, Line};
-use super::{Errors, formats, items, names, number, text};
+use super::check::Check::{
+    AtLeast, AtMost, Forbidden, Format, Known, Like, Must, Named, NotNegative, Required, Supported, When,
+    With,
+};
+use super::{Check, Checks, Errors, Line, Path, SPEC, formats, has, names, number, resources, text};
 use crate::field::FieldError;
+use crate::kinds::convert::autoscaler::to_v2;
 use crate::quantity::Quantity;
-
-const NOT_ZERO: &str = "must be greater than zero";
-const SELECT: &[&str] = &["Disabled", "Max", "Min"];
-const POLICIES: &[&str] = &["Percent", "Pods"];
 
 pub(super) const AUTOSCALER: &[Line] = &[
     ("spec!.minReplicas", AtLeast(1, "must be greater than or equal to 1")),
     ("spec!", With(most)),
-    ("spec.scaleTargetRef", With(target)),
-    ("spec.metrics[]", With(metric)),
-    ("spec.behavior.scaleUp", With(scaling)),
-    ("spec.behavior.scaleDown", With(scaling)),
+    ("spec.scaleTargetRef", Like(REFERENCE)),
+    ("spec.scaleTargetRef", With(grouped)),
+    ("spec", Like(SECOND)),
+    ("", When(|autoscaler| autoscaler["apiVersion"] == "autoscaling/v1", &[("", With(as_second))])),
 ];
 
-fn most(errors: &mut Errors, spec: &Value, path: &str) {
-    let path = format!("{path}.maxReplicas");
+/// What only the second version has fields for.
+const SECOND: &[Line] = &[
+    ("metrics[].type", Required("must specify a metric source type")),
+    ("metrics[].type", Supported(&["ContainerResource", "External", "Object", "Pods", "Resource"])),
+    ("metrics[]", With(metric)),
+    ("behavior.scaleUp|scaleDown", Like(SCALING)),
+];
+
+const SCALING: &[Line] = &[
+    ("stabilizationWindowSeconds", AtLeast(0, "must be greater than or equal to zero")),
+    ("stabilizationWindowSeconds", AtMost(3600, "must be less than or equal to 3600")),
+    ("selectPolicy", Known(&["Disabled", "Max", "Min"])),
+    ("policies", Required("must specify at least one Policy")),
+    ("policies[].type", Known(&["Percent", "Pods"])),
+    ("policies[].value|periodSeconds", AtLeast(1, "must be greater than zero")),
+    ("policies[].periodSeconds", AtMost(1800, "must be less than or equal to 1800")),
+    ("tolerance", NotNegative),
+];
+
+const REFERENCE: &[Line] = &[("kind|name", Named(formats::path_segment)), ("apiVersion", Format(version))];
+
+/// Types of metrics, where their source lies, and what it needs.
+const SOURCES: [(&str, &str, &[Line]); 5] = [
+    ("Object", "object", OBJECT),
+    ("External", "external", EXTERNAL),
+    ("Pods", "pods", PODS),
+    ("Resource", "resource", RESOURCE),
+    ("ContainerResource", "containerResource", CONTAINER),
+];
+
+const OBJECT: &[Line] = &[
+    ("describedObject", Like(REFERENCE)),
+    ("", Like(MEASURED)),
+    (
+        "target",
+        When(
+            |to| !has(to, "value"),
+            &[("averageValue", Required("must set either a target value or averageValue"))],
+        ),
+    ),
+];
+const EXTERNAL: &[Line] = &[
+    ("", Like(MEASURED)),
+    (
+        "target",
+        When(
+            |to| !has(to, "value"),
+            &[("averageValue", Required("must set either a target value for metric or a per-pod target"))],
+        ),
+    ),
+    (
+        "target",
+        When(
+            |to| has(to, "averageValue"),
+            &[("value", Forbidden("may not set both a target value for metric and a per-pod target"))],
+        ),
+    ),
+];
+const PODS: &[Line] =
+    &[("", Like(MEASURED)), ("target.averageValue", Required("must specify a positive target averageValue"))];
+const RESOURCE: &[Line] = &[
+    ("name", Required("must specify a resource name")),
+    ("", Like(MEASURED)),
+    ("target", When(|to| !has(to, "averageValue"), &[("averageUtilization", NEITHER)])),
+    ("target", When(|to| has(to, "averageUtilization"), &[("averageValue", BOTH)])),
+];
+const NEITHER: Check = Required("must set either a target raw value or a target utilization");
+const BOTH: Check = Forbidden("may not set both a target raw value and a target utilization");
+const CONTAINER: &[Line] = &[
+    ("name", With(resource)),
+    ("container", Required("must specify a container")),
+    ("container", Format(names::dns1123_label)),
+    ("", Like(RESOURCE)),
+];
+
+const MEASURED: &[Line] = &[
+    ("metric.name", Required("must specify a metric name")),
+    ("metric.name", Format(formats::path_segment)),
+    ("target!.type", Required("must specify a metric target type")),
+    ("target.type", Must(is_target, "must be either Utilization, Value, or AverageValue")),
+    ("target.value|averageValue", With(positive)),
+    ("target.averageUtilization", AtLeast(1, "must be greater than 0")),
+];
+
+fn as_second(errors: &mut Errors, first: &Value, _: &Path<'_>) {
+    static CHECKS: LazyLock<Checks> = LazyLock::new(|| Checks::new(SECOND));
+    let mut second = first.clone();
+    to_v2(&mut second);
+    CHECKS.apply(errors, &second["spec"], SPEC);
+}
+
+fn metric(errors: &mut Errors, metric: &Value, path: &Path<'_>) {
+    static CHECKS: LazyLock<[Checks; 5]> = LazyLock::new(|| SOURCES.map(|(.., lines)| Checks::new(lines)));
+    let given = || SOURCES.iter().zip(&*CHECKS).filter(|((_, field, _), _)| has(metric, field));
+    if let Some(((_, field, _), checks)) = given().next() {
+        checks.apply(errors, &metric[*field], &path.to(field));
+    }
+    for (ty, field, _) in SOURCES {
+        if metric["type"] == ty && !has(metric, field) {
+            errors.add(FieldError::required(
+                path.to(field),
+                "must populate information for the given metric source",
+            ));
+        } else if metric["type"] != ty && has(metric, field) && given().count() > 1 {
+            errors.add(FieldError::forbidden(path.to(field), "must populate the given metric source only"));
+        }
+    }
+}
+
+/// Of what can be scaled only replication controllers are of the core group.
+fn grouped(errors: &mut Errors, target: &Value, path: &Path<'_>) {
+    let version = text(target, "apiVersion");
+    let holds = target["kind"] == "ReplicationController" || version.contains('/');
+    errors.must(&path.to("apiVersion"), version, holds, "apiVersion must specify API group");
+}
+
+fn version(given: &str) -> Vec<String> {
+    given
+        .matches('/')
+        .nth(1)
+        .map(|_| format!("unexpected GroupVersion string: {given}"))
+        .into_iter()
+        .collect()
+}
+
+fn is_target(ty: &Value) -> bool {
+    matches!(ty.as_str(), Some("Utilization" | "Value" | "AverageValue"))
+}
+
+fn resource(errors: &mut Errors, name: &Value, path: &Path<'_>) {
+    if let Some(name) = name.as_str().filter(|name| !name.is_empty()) {
+        resources::container_resource_name(errors, name, path);
+    }
+}
+
+fn most(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+    let path = path.to("maxReplicas");
     let most = number(spec, "maxReplicas").unwrap_or_default();
     if most < 1 {
-        errors.add(FieldError::invalid(path.as_str(), most, "must be greater than 0"));
+        errors.add(FieldError::invalid(path, most, "must be greater than 0"));
     }
     if number(spec, "minReplicas").is_some_and(|least| most < least) {
         errors.add(FieldError::invalid(path, most, "must be greater than or equal to `minReplicas`"));
     }
 }
 
-/// What is scaled; only replication controllers are of the core group.
-fn target(errors: &mut Errors, target: &Value, path: &str) {
-    described(errors, target, path);
-    let version = text(target, "apiVersion");
-    if text(target, "kind") != "ReplicationController" && !version.contains('/') {
-        let detail = "apiVersion must specify API group";
-        errors.add(FieldError::invalid(format!("{path}.apiVersion"), version, detail));
-    }
-}
-
-fn described(errors: &mut Errors, object: &Value, path: &str) {
-    static REFERENCE: LazyLock<Checks> = LazyLock::new(|| {
-        Checks::new(&[
-            ("kind", Required("")),
-            ("kind", Format(formats::path_segment)),
-            ("name", Required("")),
-            ("name", Format(formats::path_segment)),
-        ])
-    });
-    REFERENCE.apply(errors, object, path);
-}
-
-/// Types of metrics, where their source lies, and what targets it can have.
-const SOURCES: [(&str, &str, &[&str]); 5] = [
-    ("Object", "object", &["value", "averageValue"]),
-    ("External", "external", &["value", "averageValue"]),
-    ("Pods", "pods", &["averageValue"]),
-    ("Resource", "resource", &["averageUtilization", "averageValue"]),
-    ("ContainerResource", "containerResource", &["averageUtilization", "averageValue"]),
-];
-
-fn metric(errors: &mut Errors, metric: &Value, path: &str) {
-    let ty = text(metric, "type");
-    if ty.is_empty() {
-        let detail = "must specify a metric source type";
-        errors.add(FieldError::required(format!("{path}.type"), detail));
-    }
-    let mut known = SOURCES.map(|(name, ..)| name);
-    known.sort_unstable();
-    if !known.contains(&ty) {
-        errors.add(FieldError::not_supported(format!("{path}.type"), ty, &known));
-    }
-    for (name, field, targets) in SOURCES {
-        let path = format!("{path}.{field}");
-        match metric.get(field) {
-            Some(source) if name == ty => measured(errors, source, &path, targets),
-            Some(_) => errors.add(FieldError::forbidden(path, "must populate the given metric source only")),
-            None if name == ty => {
-                let detail = "must populate information for the given metric source";
-                errors.add(FieldError::required(path, detail));
-            }
-            None => {}
-        }
-    }
-}
-
-fn measured(errors: &mut Errors, source: &Value, path: &str, targets: &[&str]) {
-    static SOURCE: LazyLock<Checks> = LazyLock::new(|| {
-        Checks::new(&[
-            ("describedObject", With(described)),
-            ("metric.name", Required("must specify a metric name")),
-            ("metric.name", Format(formats::path_segment)),
-            ("container", Format(names::dns1123_label)),
-            ("target!.type", Required("must specify a metric target type")),
-            ("target.value", With(positive)),
-            ("target.averageValue", With(positive)),
-            ("target.averageUtilization", AtLeast(1, "must be greater than 0")),
-        ])
-    });
-    SOURCE.apply(errors, source, path);
-    if path.ends_with("esource") && text(source, "name").is_empty() {
-        errors.add(FieldError::required(format!("{path}.name"), "must specify a resource name"));
-    }
-    let target = source.get("target").unwrap_or(&Value::Null);
-    let ty = text(target, "type");
-    if !matches!(ty, "Utilization" | "Value" | "AverageValue") {
-        let detail = "must be either Utilization, Value, or AverageValue";
-        errors.add(FieldError::invalid(format!("{path}.target.type"), ty, detail));
-    }
-    if !targets.iter().any(|field| target.get(*field).is_some()) {
-        let field = targets.iter().find(|field| **field != "value").copied().unwrap_or_default();
-        let detail = match targets {
-            [_] => "must specify a positive target averageValue",
-            ["value", _] if path.ends_with("external") => {
-                "must set either a target value for metric or a per-pod target"
-            }
-            ["value", _] => "must set either a target value or averageValue",
-            _ => "must set either a target raw value or a target utilization",
-        };
-        errors.add(FieldError::required(format!("{path}.target.{field}"), detail));
-    }
-}
-
-fn positive(errors: &mut Errors, amount: &Value, path: &str) {
+fn positive(errors: &mut Errors, amount: &Value, path: &Path<'_>) {
     let parsed = amount.as_str().and_then(|amount| amount.parse::<Quantity>().ok());
     if parsed.is_some_and(|amount| amount.nanos() <= 0) {
         errors.add(FieldError::invalid(path, amount.clone(), "must be positive"));
-    }
-}
-
-fn scaling(errors: &mut Errors, rules: &Value, path: &str) {
-    static RULES: LazyLock<Checks> = LazyLock::new(|| {
-        Checks::new(&[
-            ("stabilizationWindowSeconds", AtLeast(0, "must be greater than or equal to zero")),
-            ("stabilizationWindowSeconds", AtMost(3600, "must be less than or equal to 3600")),
-            ("selectPolicy", Known(SELECT)),
-            ("policies[].type", Known(POLICIES)),
-            ("policies[].value", AtLeast(1, NOT_ZERO)),
-            ("policies[].periodSeconds", AtLeast(1, NOT_ZERO)),
-            ("policies[].periodSeconds", AtMost(1800, "must be less than or equal to 1800")),
-        ])
-    });
-    RULES.apply(errors, rules, path);
-    if items(rules, "policies").is_empty() {
-        errors.add(FieldError::required(format!("{path}.policies"), "must specify at least one Policy"));
     }
 }

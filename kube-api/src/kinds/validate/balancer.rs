@@ -1,57 +1,47 @@
-//! Where a load balancer of a service listens.
+//! Where a load balancer of a service or an ingress listens.
 
-use serde_json::Value;
-
-use super::{Errors, each, formats, text};
+use super::check::Check::{Forbidden, Format, Known, Like, Must, When};
+use super::{Check, Line, formats, has, names};
 use crate::allocate::needs;
-use crate::field::FieldError;
-use crate::kinds::names;
 
-/// Only what is new is checked, wherever it stands in the list.
-pub(in crate::kinds) fn status_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    let mut found = complaints(new);
-    if !found.is_empty() {
-        let known: Vec<String> = complaints(old).iter().map(FieldError::body).collect();
-        found.retain(|error| !known.contains(&error.body()));
-    }
-    found
-}
+pub(super) const SERVICE: &[Line] = &[
+    ("", When(|service| needs::balancer(&service["spec"]), INGRESS)),
+    ("", When(|service| !needs::balancer(&service["spec"]), &[("status.loadBalancer.ingress", UNBALANCED)])),
+];
+const UNBALANCED: Check = Forbidden("may only be used when `spec.type` is 'LoadBalancer'");
 
-fn complaints(service: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
-    let (path, nothing) = ("status.loadBalancer", Value::Null);
-    let status = service.pointer("/status/loadBalancer").unwrap_or(&nothing);
-    let balanced = service.get("spec").is_some_and(needs::balancer);
-    for (path, ingress) in each(status, path, "ingress") {
-        if !balanced {
-            let detail = "may only be used when `spec.type` is 'LoadBalancer'";
-            errors.add(FieldError::forbidden("status.loadBalancer.ingress", detail));
-            break;
-        }
-        let (ip, host) = (text(ingress, "ip"), text(ingress, "hostname"));
-        if !ip.is_empty() {
-            errors.format(&path, "ip", ip, formats::ip);
-            errors.one_of_if_given(ingress, &path, "ipMode", &["Proxy", "VIP"]);
-        } else if ingress.get("ipMode").is_some() {
-            let detail = "may not be specified when `ip` is not set";
-            errors.add(FieldError::forbidden(format!("{path}.ipMode"), detail));
-        }
-        if !host.is_empty() {
-            errors.format(&path, "hostname", host, names::dns1123_subdomain);
-            if formats::address(host).is_some() {
-                let detail = "must be a DNS name, not an IP address";
-                errors.add(FieldError::invalid(format!("{path}.hostname"), host, detail));
-            }
-        }
-    }
-    errors.0
-}
+pub(super) const INGRESS: &[Line] = &[("status.loadBalancer.ingress[]", Like(PLACE))];
+
+const PLACE: &[Line] = &[
+    ("ip", Format(formats::ip)),
+    ("", When(|place| has(place, "ip"), &[("ipMode", Known(&["Proxy", "VIP"]))])),
+    (
+        "",
+        When(
+            |place| !has(place, "ip"),
+            &[("ipMode", Forbidden("may not be specified when `ip` is not set"))],
+        ),
+    ),
+    ("hostname", Format(names::dns1123_subdomain)),
+    (
+        "hostname",
+        Must(
+            |name| name.as_str().and_then(formats::address).is_none(),
+            "must be a DNS name, not an IP address",
+        ),
+    ),
+];
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
-    use super::*;
+    use crate::field::FieldError;
+    use crate::kinds::validate::tables::Table;
+
+    fn status_update(new: &Value, old: &Value) -> Vec<FieldError> {
+        Table::builtin("", "Service").status(new, old)
+    }
 
     fn service(ty: &str, ingress: &[Value]) -> Value {
         json!({"spec": {"type": ty}, "status": {"loadBalancer": {"ingress": ingress}}})

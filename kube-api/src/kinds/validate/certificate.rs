@@ -11,12 +11,30 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::FromDer;
 
+use super::check::Check::{AtLeast, Known, Required, Unique, With};
 use super::formats::Format;
-use super::{Errors, each, text};
+use super::{Check, Errors, Line, Path, Reach, each, names, text};
 use crate::field::FieldError;
-use crate::kinds::names;
 
-pub(super) fn certificate_request(errors: &mut Errors, spec: &Value, path: &str) {
+pub(super) const REQUEST: &[Line] = &[
+    ("spec!", With(certificate_request)),
+    ("spec!.usages", Required("")),
+    ("spec.usages[]", Known(USAGES)),
+    ("spec.usages", Unique("")),
+    ("spec!.signerName", Required("")),
+    ("spec.signerName", Check::Format(signer_name)),
+    ("spec.expirationSeconds", AtLeast(600, "may not specify a duration less than 600 seconds (10 minutes)")),
+];
+
+#[rustfmt::skip]
+const USAGES: &[&str] = &[
+    "any", "cert sign", "client auth", "code signing", "content commitment", "crl sign", "data encipherment",
+    "decipher only", "digital signature", "email protection", "encipher only", "ipsec end system", "ipsec tunnel",
+    "ipsec user", "key agreement", "key encipherment", "microsoft sgc", "netscape sgc", "ocsp signing", "s/mime",
+    "server auth", "signing", "timestamping",
+];
+
+fn certificate_request(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     let given = text(spec, "request");
     let bytes = STANDARD.decode(given).unwrap_or_default();
     let detail = match x509_parser::pem::parse_x509_pem(&bytes) {
@@ -29,11 +47,11 @@ pub(super) fn certificate_request(errors: &mut Errors, spec: &Value, path: &str)
         }
         _ => "PEM block type must be CERTIFICATE REQUEST",
     };
-    errors.add(FieldError::invalid(format!("{path}.request"), given, detail));
+    errors.add(FieldError::invalid(path.to("request"), spec["request"].clone(), detail));
 }
 
 /// `example.com/name`: who signs.
-pub(super) fn signer_name(name: &str) -> Vec<String> {
+fn signer_name(name: &str) -> Vec<String> {
     let mut parts = name.split('/');
     let (Some(domain), Some(path), None) = (parts.next(), parts.next(), parts.next()) else {
         return vec![
@@ -56,7 +74,7 @@ const CONDITIONS: [(&str, bool); 3] = [("Approved", true), ("Denied", true), ("F
 
 /// The conditions of a type.
 fn of_type<'v>(request: &'v Value, ty: &str) -> Vec<&'v Value> {
-    let list = request.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+    let list = request.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
     list.filter(|condition| text(condition, "type") == ty).collect()
 }
 
@@ -64,14 +82,14 @@ fn conditions(errors: &mut Errors, request: &Value, old: &Value) {
     const PATH: &str = "status.conditions";
     let status = request.get("status").unwrap_or(&Value::Null);
     let mut seen = BTreeSet::new();
-    for (path, condition) in each(status, "status", "conditions") {
+    for (path, condition) in each(status, &Path::new("status"), "conditions") {
         let ty = text(condition, "type");
         errors.required(condition, &path, "type");
         let decided = CONDITIONS.iter().any(|(known, _)| *known == ty);
         let known: &[&str] = if decided { &["True"] } else { &["False", "True", "Unknown"] };
         errors.one_of(condition, &path, "status", known);
         if !seen.insert(ty) {
-            errors.add(FieldError::duplicate(format!("{path}.type"), ty));
+            errors.add(FieldError::duplicate(path.to("type"), ty));
         }
     }
     if seen.contains("Approved") && seen.contains("Denied") {
@@ -94,7 +112,7 @@ pub(in crate::kinds) fn approved(new: &Value, old: &Value) -> Vec<FieldError> {
 }
 
 /// What is wrong with what a signer says about a request: it signs, and decides nothing.
-pub(in crate::kinds) fn signed(new: &Value, old: &Value) -> Vec<FieldError> {
+pub(super) fn signed(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Errors::default();
     conditions(&mut errors, new, old);
     for (ty, _) in CONDITIONS.into_iter().filter(|(_, is_decision)| *is_decision) {
@@ -107,14 +125,14 @@ pub(in crate::kinds) fn signed(new: &Value, old: &Value) -> Vec<FieldError> {
         let detail = format!("updates may not {what} a condition of type {ty:?}");
         errors.add(FieldError::forbidden("status.conditions", detail));
     }
-    let certificate = |object: &Value| {
-        object.pointer("/status/certificate").and_then(Value::as_str).unwrap_or("").to_owned()
-    };
+    let certificate =
+        |object: &Value| object.at("/status/certificate").and_then(Value::as_str).unwrap_or("").to_owned();
     let (now, then) = (certificate(new), certificate(old));
     if now != then && !then.is_empty() {
         let detail = "updates may not modify existing certificate content";
         errors.add(FieldError::forbidden("status.certificate", detail));
-    } else if now != then
+    }
+    if now != then
         && let Some(detail) = not_certificates(&now)
     {
         errors.add(FieldError::invalid("status.certificate", "<certificate data>", detail));

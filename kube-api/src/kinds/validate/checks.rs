@@ -3,214 +3,139 @@
 //! A path is relative to the object and made of names joined by dots:
 //! - `name`: go into the field; without it what lies deeper is not checked,
 //! - `name!`: go into the field as if it were an empty object when it is not there,
-//! - `name[]`: each element of the list.
+//! - `name[]`: each element of the list, or each entry of the map,
+//! - `one|other`: the line with each of them.
 //!
 //! Lines that begin alike are walked together, so that complaints come in the order in which upstream finds them: all about
 //! one element, then all about the next. Nothing is written down as long as nothing is wrong.
 
-use std::fmt;
-
 use serde_json::Value;
 
-use super::{Errors, formats};
-use crate::field::FieldError;
-
-/// What a value must be. What is missing, or an empty text, is a fault for those only that say so.
-#[derive(Clone, Copy)]
-pub(in crate::kinds) enum Check {
-    /// There and not empty; the text says why.
-    Required(&'static str),
-    /// One of these; it must be given.
-    OneOf(&'static [&'static str]),
-    /// One of these, if it is given.
-    Known(&'static [&'static str]),
-    /// One of these; whatever is not is unsupported, and so is nothing.
-    Supported(&'static [&'static str]),
-    /// A number from the first to the second.
-    Within(i64, i64),
-    /// A number that is not negative.
-    NotNegative,
-    /// A number not below this, or else the text.
-    AtLeast(i64, &'static str),
-    /// A number not above this, or else the text.
-    AtMost(i64, &'static str),
-    /// A text that this has no complaints about.
-    Format(formats::Format),
-    /// Whatever this says about a value that is there, and its path.
-    With(fn(&mut Errors, &Value, &str)),
-}
-
-/// One line of a table.
-pub(in crate::kinds) type Line = (&'static str, Check);
+use super::{Check, Errors, Line, Path, ROOT};
 
 /// A table, ready to be applied.
-#[derive(Debug, Default)]
-pub(in crate::kinds) struct Checks(Vec<Node>);
-
 #[derive(Debug)]
+pub(super) struct Checks(Vec<Node>);
+
+#[derive(Debug, Clone)]
 enum Node {
     Inside(Step, Vec<Node>),
+    When(fn(&Value) -> bool, Vec<Node>),
+    Called(&'static str, Vec<Node>),
     Here(Check),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Step {
-    Field(&'static str),
-    Made(&'static str),
-    Each,
+struct Step {
+    name: &'static str,
+    made: bool,
+    each: bool,
 }
 
-impl fmt::Debug for Check {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Check")
+/// What a walk has reached.
+#[derive(Clone, Copy)]
+pub(super) struct Spot<'v> {
+    pub(super) value: &'v Value,
+    /// What was there before an update; not known inside of lists and maps.
+    pub(super) old: &'v Value,
+    pub(super) holder: &'v Value,
+    /// Whether nothing is here, so that nothing lies deeper.
+    is_end: bool,
+}
+
+impl<'v> Spot<'v> {
+    fn new(value: &'v Value) -> Self {
+        Self { value, old: &Value::Null, holder: &Value::Null, is_end: false }
+    }
+
+    pub(super) fn count(self) -> i64 {
+        self.value.as_i64().unwrap_or(0)
     }
 }
 
 impl Checks {
-    pub(in crate::kinds) const NONE: Self = Self(Vec::new());
+    pub(super) const NONE: Self = Self(Vec::new());
 
-    pub(in crate::kinds) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// The lines that are about a value as it stands.
+    pub(super) fn new(lines: &[Line]) -> Self {
+        Self(nodes(lines, |check| !check.compares()))
     }
 
-    pub(in crate::kinds) fn new(lines: &[Line]) -> Self {
-        let mut nodes = Vec::new();
-        for (path, check) in lines {
-            let steps: Vec<Step> = path.split('.').filter(|part| !part.is_empty()).flat_map(steps).collect();
-            insert(&mut nodes, &steps, *check);
-        }
-        Self(nodes)
+    /// The lines that are about what an update changes.
+    pub(super) fn of_changes(lines: &[Line]) -> Self {
+        Self(nodes(lines, Check::compares))
     }
 
     /// Whatever is wrong with `value`, which lies at `path`.
-    pub(in crate::kinds) fn apply(&self, errors: &mut Errors, value: &Value, path: &str) {
-        walk(&self.0, errors, value, &Path { before: None, part: Part::Name(path) });
+    pub(super) fn apply(&self, errors: &mut Errors, value: &Value, path: &Path<'_>) {
+        walk(&self.0, errors, Spot::new(value), path);
+    }
+
+    /// Whatever is wrong with an object that takes the place of `old`.
+    pub(super) fn of(&self, new: &Value, old: &Value) -> Errors {
+        let mut errors = Errors::default();
+        walk(&self.0, &mut errors, Spot { old, ..Spot::new(new) }, ROOT);
+        errors
     }
 }
 
-fn steps(part: &'static str) -> impl Iterator<Item = Step> {
-    let (name, each) = part.strip_suffix("[]").map_or((part, false), |name| (name, true));
-    let field = match name.strip_suffix('!') {
-        Some(name) => Step::Made(name),
-        None => Step::Field(name),
-    };
-    std::iter::once(field).chain(each.then_some(Step::Each))
-}
-
-fn insert(nodes: &mut Vec<Node>, steps: &[Step], check: Check) {
-    let Some((step, rest)) = steps.split_first() else {
-        nodes.push(Node::Here(check));
-        return;
-    };
-    if !matches!(nodes.last(), Some(Node::Inside(last, _)) if last == step) {
-        nodes.push(Node::Inside(*step, Vec::new()));
+fn nodes(lines: &[Line], wanted: fn(Check) -> bool) -> Vec<Node> {
+    let mut all = Vec::new();
+    for (path, check) in lines {
+        let inside = |lines: &[Line]| Some(nodes(lines, wanted)).filter(|nodes| !nodes.is_empty());
+        let node = match *check {
+            Check::Like(lines) => inside(lines).map(|nodes| Node::When(|_| true, nodes)),
+            Check::When(holds, lines) => inside(lines).map(|nodes| Node::When(holds, nodes)),
+            Check::Called(name, check) => inside(&[("", *check)]).map(|nodes| Node::Called(name, nodes)),
+            check => wanted(check).then_some(Node::Here(check)),
+        };
+        node.iter().for_each(|node| insert(&mut all, path, node));
     }
-    if let Some(Node::Inside(_, inside)) = nodes.last_mut() {
-        insert(inside, rest, check);
+    all
+}
+
+fn insert(nodes: &mut Vec<Node>, path: &'static str, node: &Node) {
+    if path.is_empty() {
+        return nodes.push(node.clone());
     }
-}
-
-/// Where the walk is; written down only for a complaint.
-struct Path<'p> {
-    before: Option<&'p Path<'p>>,
-    part: Part<'p>,
-}
-
-enum Part<'p> {
-    Name(&'p str),
-    At(usize),
-}
-
-impl fmt::Display for Path<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(before) = self.before {
-            before.fmt(f)?;
+    let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+    for part in first.split('|') {
+        let name = part.trim_end_matches(['!', '[', ']']);
+        let step = Step { name, made: part.ends_with('!'), each: part.ends_with(']') };
+        if !matches!(nodes.last(), Some(Node::Inside(last, _)) if *last == step) {
+            nodes.push(Node::Inside(step, Vec::new()));
         }
-        match self.part {
-            Part::At(at) => write!(f, "[{at}]"),
-            Part::Name(name) if self.before.is_none_or(Path::is_empty) => f.write_str(name),
-            Part::Name(name) => write!(f, ".{name}"),
+        if let Some(Node::Inside(_, inside)) = nodes.last_mut() {
+            insert(inside, rest, node);
         }
     }
 }
 
-impl Path<'_> {
-    fn is_empty(&self) -> bool {
-        self.before.is_none() && matches!(self.part, Part::Name(""))
-    }
-}
-
-fn walk(nodes: &[Node], errors: &mut Errors, value: &Value, path: &Path<'_>) {
+fn walk(nodes: &[Node], errors: &mut Errors, spot: Spot<'_>, path: &Path<'_>) {
     for node in nodes {
         match node {
-            Node::Here(check) => check.run(errors, value, path),
-            Node::Inside(Step::Each, inside) => {
-                for (at, element) in value.as_array().into_iter().flatten().enumerate() {
-                    walk(inside, errors, element, &Path { before: Some(path), part: Part::At(at) });
-                }
+            Node::Here(check) => check.run(errors, spot, path),
+            Node::When(holds, inside) if holds(spot.value) => walk(inside, errors, spot, path),
+            Node::Called(name, inside) => walk(inside, errors, spot, &path.called(name)),
+            Node::Inside(step, inside) if !spot.is_end => {
+                enter(*step, inside, errors, spot, &path.to(step.name))
             }
-            Node::Inside(step @ (Step::Field(name) | Step::Made(name)), inside) => {
-                let next = value.get(*name).unwrap_or(&Value::Null);
-                let path = Path { before: Some(path), part: Part::Name(name) };
-                if !next.is_null() || matches!(step, Step::Made(_)) {
-                    walk(inside, errors, next, &path);
-                    continue;
-                }
-                for node in inside {
-                    // Nothing lies deeper, but that may be what is wrong.
-                    if let Node::Here(check) = node {
-                        check.run(errors, next, &path);
-                    }
-                }
-            }
+            Node::When(..) | Node::Inside(..) => {}
         }
     }
 }
 
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::String(text) => text.is_empty(),
-        Value::Array(list) => list.is_empty(),
-        Value::Object(map) => map.is_empty(),
-        _ => false,
+fn enter(step: Step, inside: &[Node], errors: &mut Errors, from: Spot<'_>, path: &Path<'_>) {
+    let (value, old) = (&from.value[step.name], &from.old[step.name]);
+    if !step.each {
+        let is_end = value.is_null() && old.is_null() && !step.made;
+        return walk(inside, errors, Spot { value, old, holder: from.value, is_end }, path);
     }
-}
-
-impl Check {
-    fn run(self, errors: &mut Errors, value: &Value, path: &Path<'_>) {
-        let text = value.as_str().unwrap_or_default();
-        let number = value.as_i64();
-        let listed = |list: &[&str]| list.contains(&text);
-        let wrong = |detail: String| FieldError::invalid(path.to_string(), value.clone(), detail);
-        match self {
-            Self::Required(why) if is_empty(value) => errors.add(FieldError::required(path.to_string(), why)),
-            Self::OneOf(_) if text.is_empty() => errors.add(FieldError::required(path.to_string(), "")),
-            Self::Known(_) if text.is_empty() => {}
-            Self::OneOf(list) | Self::Known(list) | Self::Supported(list) if !listed(list) => {
-                errors.add(FieldError::not_supported(path.to_string(), text, list));
-            }
-            Self::Within(from, to) if number.is_some_and(|n| !(from..=to).contains(&n)) => {
-                errors.add(wrong(format!("must be between {from} and {to}, inclusive")));
-            }
-            Self::NotNegative if number.is_some_and(|n| n < 0) => {
-                errors.add(wrong("must be greater than or equal to 0".to_owned()));
-            }
-            Self::AtLeast(least, detail) if number.is_some_and(|n| n < least) => {
-                errors.add(wrong(detail.to_owned()));
-            }
-            Self::AtMost(most, detail) if number.is_some_and(|n| n > most) => {
-                errors.add(wrong(detail.to_owned()));
-            }
-            Self::Format(complaints) if !text.is_empty() => {
-                let complaints = complaints(text);
-                if !complaints.is_empty() {
-                    errors.complaints(&path.to_string(), value, complaints);
-                }
-            }
-            Self::With(check) if !value.is_null() => check(errors, value, &path.to_string()),
-            _ => {}
-        }
+    for (at, element) in value.as_array().into_iter().flatten().enumerate() {
+        walk(inside, errors, Spot::new(element), &path.item(at));
+    }
+    for (key, entry) in value.as_object().into_iter().flatten() {
+        walk(inside, errors, Spot::new(entry), &path.key(key));
     }
 }
 
@@ -232,7 +157,7 @@ mod tests {
             ("policy", Check::Known(&["x"])),
         ]);
         let mut errors = Errors::default();
-        checks.apply(&mut errors, &object, path);
+        checks.apply(&mut errors, &object, &Path::new(path));
         let found: Vec<_> = errors.0.iter().map(ToString::to_string).collect();
         assert_eq!(found.len(), expected.len(), "{found:?}");
         for (found, expected) in found.iter().zip(expected) {

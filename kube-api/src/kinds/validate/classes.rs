@@ -4,19 +4,34 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::check::Check::{Called, Frozen, Immutable, OneOf, Text, With};
 use super::requirements::{Owner, requirements};
 use super::workload::{int_or_percent, not_above_all};
-use super::{Errors, label_selector, number, text};
+use super::{Errors, Line, Path, Reach, each, label_selector, names, number, pod_spec, pod_update, selector};
 use crate::field::FieldError;
-use crate::kinds::{metadata, names};
+
+pub(super) const PRIORITY: &[Line] = &[
+    ("", With(priority_class)),
+    ("value", Frozen("may not be changed in an update.")),
+    ("preemptionPolicy", OneOf(&["PreemptLowerPriority", "Never"])),
+    ("preemptionPolicy", Immutable),
+];
+
+pub(super) const RUNTIME: &[Line] = &[
+    ("handler", Text(names::dns1123_label)),
+    ("handler", Immutable),
+    ("overhead.podFixed", Called("", &With(overhead))),
+    ("scheduling.nodeSelector", With(selector::labels)),
+    ("scheduling", With(tolerations)),
+];
 
 /// Priorities that Kubernetes itself uses.
 const SYSTEM_PRIORITIES: [(&str, i64); 2] =
     [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
 const MAX_PRIORITY: i64 = 1_000_000_000;
 
-pub(super) fn priority_class(errors: &mut Errors, class: &Value, _: &str) {
-    let name = class.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
+fn priority_class(errors: &mut Errors, class: &Value, _: &Path<'_>) {
+    let name = class.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let value = number(class, "value").unwrap_or_default();
     if !name.starts_with("system-") {
         if value > MAX_PRIORITY {
@@ -39,19 +54,23 @@ pub(super) fn priority_class(errors: &mut Errors, class: &Value, _: &str) {
     errors.add(FieldError::forbidden("metadata.name", detail));
 }
 
-pub(super) fn runtime_class(errors: &mut Errors, class: &Value, _: &str) {
-    let handler = text(class, "handler");
-    errors.complaints("handler", &handler.into(), names::dns1123_label(handler));
-    if let Some(fixed) = class.pointer("/overhead/podFixed") {
-        let nobody = BTreeSet::new();
-        let limits = json!({"limits": fixed});
-        requirements(errors, &limits, "overhead", &Owner::Container(&nobody));
-    }
-    let selector = class.pointer("/scheduling/nodeSelector");
-    errors.0.extend(metadata::labels(selector, "scheduling.nodeSelector"));
+/// What a runtime takes for itself.
+pub(super) fn overhead(errors: &mut Errors, amounts: &Value, path: &Path<'_>) {
+    requirements(errors, &json!({"limits": amounts}), path, &Owner::Container(&BTreeSet::new()));
 }
 
-pub(super) fn disruption_budget(errors: &mut Errors, spec: &Value, path: &str) {
+fn tolerations(errors: &mut Errors, scheduling: &Value, path: &Path<'_>) {
+    // Upstream names the list twice.
+    pod_spec::tolerations(errors, scheduling, &path.to("tolerations"));
+    let mut seen = BTreeSet::new();
+    for (path, toleration) in each(scheduling, path, "tolerations") {
+        if !seen.insert(pod_update::tolerated(toleration)) {
+            errors.add(FieldError::duplicate(path, toleration.clone()));
+        }
+    }
+}
+
+pub(super) fn disruption_budget(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     const FIELDS: [&str; 4] = ["minAvailable", "selector", "maxUnavailable", "unhealthyPodEvictionPolicy"];
     let bounds = ["minAvailable", "maxUnavailable"].map(|key| (key, spec.get(key)));
     if bounds.iter().all(|(_, bound)| bound.is_some()) {
@@ -59,28 +78,11 @@ pub(super) fn disruption_budget(errors: &mut Errors, spec: &Value, path: &str) {
         errors.add(FieldError::invalid_struct(path, &FIELDS, spec, detail));
     }
     for (key, bound) in bounds.into_iter().filter_map(|(key, bound)| Some((key, bound?))) {
-        int_or_percent(errors, bound, &format!("{path}.{key}"));
-        not_above_all(errors, bound, &format!("{path}.{key}"));
+        int_or_percent(errors, bound, &path.to(key));
+        not_above_all(errors, bound, &path.to(key));
     }
     if let Some(selector) = spec.get("selector") {
-        label_selector(errors, selector, &format!("{path}.selector"));
+        label_selector(errors, selector, &path.to("selector"));
     }
     errors.one_of_if_given(spec, path, "unhealthyPodEvictionPolicy", &["AlwaysAllow", "IfHealthyBudget"]);
-}
-
-/// What a class tells a driver, which must not be too much.
-pub(super) fn parameters(errors: &mut Errors, parameters: &Value, path: &str) {
-    const MOST: usize = 512;
-    const MAX_SIZE: usize = 256 * 1024;
-    let map = parameters.as_object().into_iter().flatten();
-    let size: usize = map.clone().map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum();
-    if map.clone().count() > MOST {
-        return errors.add(FieldError::too_long(path, MOST));
-    }
-    if map.clone().any(|(key, _)| key.is_empty()) {
-        errors.add(FieldError::invalid(path, "", "field can not be empty."));
-    }
-    if size > MAX_SIZE {
-        errors.add(FieldError::too_long(path, MAX_SIZE));
-    }
 }

@@ -2,12 +2,10 @@
 
 use std::net::IpAddr;
 
-use ipnet::IpNet;
 use serde_json::Value;
 
-use super::checks::Check::{Format, Required, With};
-use super::checks::Line;
-use super::{Errors, formats, is_true, items, names, number, text};
+use super::check::Check::{Format, Immutable, Required, Update, With};
+use super::{Errors, Line, Path, Reach, SPEC, formats, is_true, items, names, number, text};
 use crate::field::FieldError;
 
 pub(super) const ADDRESS: &[Line] = &[
@@ -19,10 +17,14 @@ pub(super) const ADDRESS: &[Line] = &[
     ("spec!.parentRef.name", Required("")),
     ("spec!.parentRef.name", Format(formats::path_segment)),
     ("spec!.parentRef.namespace", Format(formats::path_segment)),
+    ("spec.parentRef", Immutable),
 ];
 
-pub(super) const RANGES: &[Line] =
-    &[("spec!.cidrs", Required("at least one CIDR required")), ("spec!", With(ranges))];
+pub(super) const RANGES: &[Line] = &[
+    ("spec!.cidrs", Required("at least one CIDR required")),
+    ("spec!", With(ranges)),
+    ("", Update(ranges_update)),
+];
 
 pub(super) const API_SERVICE: &[Line] = &[("", With(api_service))];
 
@@ -43,7 +45,9 @@ fn strict_range(text: &str) -> Vec<String> {
     let Some(range) = formats::range(text) else { return formats::cidr(text) };
     let mapped = matches!(range.addr(), IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some());
     let detail = match () {
-        () if text.parse::<IpNet>().is_err() => "must not have leading 0s in IP or prefix length".to_owned(),
+        () if text.split('/').next().is_some_and(|start| start.parse::<IpAddr>().is_err()) => {
+            "must not have leading 0s in IP or prefix length".to_owned()
+        }
         () if mapped => "must not have an IPv4-mapped IPv6 address".to_owned(),
         () if range.addr() != range.network() => "must not have bits set beyond the prefix length".to_owned(),
         () if range.to_string() != text => format!("must be in canonical form ({:?})", range.to_string()),
@@ -53,14 +57,14 @@ fn strict_range(text: &str) -> Vec<String> {
 }
 
 /// One range, or one of each family.
-fn ranges(errors: &mut Errors, spec: &Value, _: &str) {
-    let (path, list) = ("spec.cidrs", items(spec, "cidrs"));
+fn ranges(errors: &mut Errors, spec: &Value, _: &Path<'_>) {
+    let (path, list) = (&SPEC.to("cidrs"), items(spec, "cidrs"));
     if list.len() > 2 {
         return errors.add(FieldError::invalid(path, spec.clone(), "may only hold up to 2 values"));
     }
     for (at, range) in list.iter().enumerate() {
         let complaints = strict_range(range.as_str().unwrap_or_default());
-        errors.complaints(&format!("{path}[{at}]"), range, complaints);
+        errors.complaints(&path.item(at), range, complaints);
     }
     let families = list.iter().filter_map(|range| Some(formats::range(range.as_str()?)?.addr().is_ipv4()));
     if let [first, second] = families.collect::<Vec<_>>()[..]
@@ -73,10 +77,10 @@ fn ranges(errors: &mut Errors, spec: &Value, _: &str) {
 }
 
 /// Ranges stay; one of the other family may come.
-pub(in crate::kinds) fn ranges_update(new: &Value, old: &Value) -> Vec<FieldError> {
+fn ranges_update(new: &Value, old: &Value) -> Vec<FieldError> {
     const IMMUTABLE: &str = "field is immutable";
     let list = |object: &Value| -> Vec<Value> {
-        object.pointer("/spec/cidrs").and_then(Value::as_array).cloned().unwrap_or_default()
+        object.at("/spec/cidrs").and_then(Value::as_array).cloned().unwrap_or_default()
     };
     let (now, then) = (list(new), list(old));
     if now.len() != then.len() && (then.len(), now.len()) != (1, 2) {
@@ -89,8 +93,8 @@ pub(in crate::kinds) fn ranges_update(new: &Value, old: &Value) -> Vec<FieldErro
 }
 
 /// A version of a group, served here or by a service.
-fn api_service(errors: &mut Errors, object: &Value, _: &str) {
-    let name = object.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
+fn api_service(errors: &mut Errors, object: &Value, _: &Path<'_>) {
+    let name = object.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let spec = object.get("spec").unwrap_or(&Value::Null);
     let (group, version) = (text(spec, "group"), text(spec, "version"));
     let wanted = format!("{version}.{group}");
@@ -102,9 +106,9 @@ fn api_service(errors: &mut Errors, object: &Value, _: &str) {
         let detail = "only v1 may have an empty group and it better be legacy kube";
         errors.add(FieldError::required("spec.group", detail));
     } else if !group.is_empty() {
-        errors.format("spec", "group", group, names::dns1123_subdomain);
+        errors.format(SPEC, "group", group, names::dns1123_subdomain);
     }
-    errors.format("spec", "version", version, names::dns1035_label);
+    errors.format(SPEC, "version", version, names::dns1035_label);
     for (key, most) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
         let priority = number(spec, key).unwrap_or_default();
         if !(1..=most).contains(&priority) {
@@ -132,8 +136,8 @@ fn connection(errors: &mut Errors, spec: &Value) {
         }
         return;
     };
-    errors.required(service, "spec.service", "namespace");
-    errors.required(service, "spec.service", "name");
+    errors.required(service, &Path::new("spec.service"), "namespace");
+    errors.required(service, &Path::new("spec.service"), "name");
     let port = number(service, "port").unwrap_or_default();
     let complaints = names::port_number(port);
     if !complaints.is_empty() {

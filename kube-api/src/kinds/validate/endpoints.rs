@@ -1,22 +1,88 @@
 //! Endpoints and endpoint slices.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use serde_json::Value;
 
-use super::{Errors, PROTOCOLS, each, formats, number, text};
+use super::check::Check::{
+    Format, Immutable, Like, MaxItems, Named, OneOf, Required, Text, Unique, When, With, Within,
+};
+use super::{Errors, Line, PROTOCOLS, Path, formats, items, names};
 use crate::field::FieldError;
-use crate::kinds::names;
 
-const MAX_ENDPOINTS: usize = 1000;
-const MAX_ADDRESSES: usize = 100;
-const MAX_PORTS: usize = 20_000;
+pub(super) const ENDPOINTS: &[Line] = &[
+    ("subsets[]", With(filled)),
+    ("subsets[].addresses[]|notReadyAddresses[]", Like(ADDRESS)),
+    ("subsets[]", When(|subset| items(subset, "ports").len() > 1, &[("ports[].name", Required(""))])),
+    ("subsets[].ports[].port", Within(1, 65535)),
+    ("subsets[].ports[]", Like(PORT)),
+];
+
+pub(super) const SLICE: &[Line] = &[
+    ("addressType", OneOf(&["FQDN", "IPv4", "IPv6"])),
+    ("addressType", Immutable),
+    ("ports", MaxItems(20_000)),
+    ("ports[]", Like(PORT)),
+    ("ports", Unique("name")),
+    ("endpoints", MaxItems(1000)),
+    ("", When(|slice| slice["addressType"] == "IPv4", &[("endpoints[].addresses[]", With(of_family::<4>))])),
+    ("", When(|slice| slice["addressType"] == "IPv6", &[("endpoints[].addresses[]", With(of_family::<6>))])),
+    ("", When(|slice| slice["addressType"] == "FQDN", &[("endpoints[].addresses[]", Named(domain))])),
+    ("endpoints[].addresses", Required("must contain at least 1 address")),
+    ("endpoints[].addresses", MaxItems(100)),
+    ("endpoints[]", Like(NAMES)),
+    ("endpoints[].hints.forZones|forNodes", Like(&[("", MaxItems(8)), ("", Unique("name"))])),
+    ("endpoints[].hints.forZones[].name", Text(names::label_value)),
+    ("endpoints[].hints.forNodes[].name", Text(names::dns1123_subdomain)),
+];
+
+const ADDRESS: &[Line] = &[("ip", Text(formats::ip)), ("", Like(NAMES)), ("ip", With(reachable))];
+const NAMES: &[Line] =
+    &[("hostname", Text(names::dns1123_label)), ("nodeName", Text(names::dns1123_subdomain))];
+const PORT: &[Line] = &[
+    ("name", Format(names::dns1123_label)),
+    ("protocol", OneOf(PROTOCOLS)),
+    ("appProtocol", Text(names::label_key)),
+];
+
+fn filled(errors: &mut Errors, subset: &Value, path: &Path<'_>) {
+    if items(subset, "addresses").is_empty() && items(subset, "notReadyAddresses").is_empty() {
+        errors.add(FieldError::required(path, "must specify `addresses` or `notReadyAddresses`"));
+    }
+}
+
+fn reachable(errors: &mut Errors, address: &Value, path: &Path<'_>) {
+    match address.as_str().filter(|address| formats::address(address).is_some()) {
+        Some(address) => special_address(errors, address, path),
+        None => errors.must(path, address, false, "must be a valid IP address"),
+    }
+}
+
+fn of_family<const VERSION: u8>(errors: &mut Errors, address: &Value, path: &Path<'_>) {
+    let address = address.as_str().unwrap_or_default();
+    if formats::address(address).is_some_and(|found| found.to_canonical().is_ipv4() != (VERSION == 4)) {
+        return errors.add(FieldError::invalid(
+            path.list(),
+            address,
+            format!("must be an IPv{VERSION} address"),
+        ));
+    }
+    special_address(errors, address, path);
+}
+
+fn domain(name: &str) -> Vec<String> {
+    let name = name.strip_suffix('.').unwrap_or(name);
+    let complaints = names::dns1123_subdomain(name);
+    if !complaints.is_empty() {
+        return vec![complaints.join(",")];
+    }
+    formats::complaint(name.contains('.'), "should be a domain with at least two segments separated by dots")
+}
 
 /// An address that traffic may be sent to: not this machine, not the link, not a group.
-pub(super) fn special_address(errors: &mut Errors, text: &str, path: &str) {
+pub(super) fn special_address(errors: &mut Errors, text: &str, path: &Path<'_>) {
     let Some(address) = formats::address(text).map(|address| address.to_canonical()) else {
-        return errors.complaints(path, &text.into(), formats::ip(text));
+        return errors.complaints(path, text, formats::ip(text));
     };
     let link_local = match address {
         IpAddr::V4(v4) => v4.is_link_local(),
@@ -26,122 +92,15 @@ pub(super) fn special_address(errors: &mut Errors, text: &str, path: &str) {
         IpAddr::V4(v4) => matches!(v4.octets(), [224, 0, 0, _]),
         IpAddr::V6(v6) => v6.segments().first().is_some_and(|s| s & 0xff0f == 0xff02),
     };
+    if address.is_unspecified() {
+        errors.add(FieldError::invalid(path, text, format!("may not be unspecified ({text})")));
+    }
     let details = [
-        (address.is_unspecified(), format!("may not be unspecified ({text})")),
-        (address.is_loopback(), "may not be in the loopback range (127.0.0.0/8, ::1/128)".to_owned()),
-        (link_local, "may not be in the link-local range (169.254.0.0/16, fe80::/10)".to_owned()),
-        (link_multicast, "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)".to_owned()),
+        (address.is_loopback(), "may not be in the loopback range (127.0.0.0/8, ::1/128)"),
+        (link_local, "may not be in the link-local range (169.254.0.0/16, fe80::/10)"),
+        (link_multicast, "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)"),
     ];
     for (_, detail) in details.into_iter().filter(|(wrong, _)| *wrong) {
         errors.add(FieldError::invalid(path, text, detail));
-    }
-}
-
-pub(in crate::kinds) fn endpoints(object: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
-    for (path, subset) in each(object, "", "subsets") {
-        let count = |key: &str| subset.get(key).and_then(Value::as_array).map_or(0, Vec::len);
-        if count("addresses") + count("notReadyAddresses") == 0 {
-            let detail = "must specify `addresses` or `notReadyAddresses`";
-            errors.add(FieldError::required(path.clone(), detail));
-        }
-        for key in ["addresses", "notReadyAddresses"] {
-            for (path, address) in each(subset, &path, key) {
-                special_address(&mut errors, text(address, "ip"), &format!("{path}.ip"));
-                hostname(&mut errors, address, &path);
-            }
-        }
-        let many = count("ports") > 1;
-        for (path, port) in each(subset, &path, "ports") {
-            let name = text(port, "name");
-            if name.is_empty() {
-                if many {
-                    errors.add(FieldError::required(format!("{path}.name"), ""));
-                }
-            } else {
-                errors.complaints(&format!("{path}.name"), &name.into(), names::dns1123_label(name));
-            }
-            let n = number(port, "port").unwrap_or_default();
-            errors.complaints(&format!("{path}.port"), &n.into(), names::port_number(n));
-            errors.one_of(port, &path, "protocol", PROTOCOLS);
-        }
-    }
-    errors.0
-}
-
-fn hostname(errors: &mut Errors, holder: &Value, path: &str) {
-    let name = text(holder, "hostname");
-    if !name.is_empty() {
-        errors.complaints(&format!("{path}.hostname"), &name.into(), names::dns1123_label(name));
-    }
-    let node = text(holder, "nodeName");
-    if !node.is_empty() {
-        errors.complaints(&format!("{path}.nodeName"), &node.into(), names::dns1123_subdomain(node));
-    }
-}
-
-pub(in crate::kinds) fn endpoint_slice(object: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
-    let family = text(object, "addressType");
-    if family.is_empty() {
-        errors.add(FieldError::required("addressType", ""));
-    } else if !["FQDN", "IPv4", "IPv6"].contains(&family) {
-        errors.add(FieldError::not_supported("addressType", family, &["FQDN", "IPv4", "IPv6"]));
-    }
-    slice_ports(&mut errors, object);
-    let count = object.get("endpoints").and_then(Value::as_array).map_or(0, Vec::len);
-    if count > MAX_ENDPOINTS {
-        errors.add(FieldError::too_many("endpoints", count, MAX_ENDPOINTS));
-        return errors.0;
-    }
-    for (path, endpoint) in each(object, "", "endpoints") {
-        addresses(&mut errors, endpoint, &path, family);
-        hostname(&mut errors, endpoint, &path);
-    }
-    errors.0
-}
-
-fn addresses(errors: &mut Errors, endpoint: &Value, path: &str, family: &str) {
-    let base = format!("{path}.addresses");
-    match endpoint.get("addresses").and_then(Value::as_array).map_or(0, Vec::len) {
-        0 => errors.add(FieldError::required(base, "must contain at least 1 address")),
-        n if n > MAX_ADDRESSES => errors.add(FieldError::too_many(base, n, MAX_ADDRESSES)),
-        _ => {
-            for (path, address) in each(endpoint, path, "addresses") {
-                let address = address.as_str().unwrap_or_default();
-                let parsed = formats::address(address).map(|address| address.to_canonical());
-                match (family, parsed) {
-                    ("FQDN", _) => {
-                        errors.complaints(&path, &address.into(), names::dns1123_subdomain(address))
-                    }
-                    ("IPv4", Some(IpAddr::V6(_))) => {
-                        errors.add(FieldError::invalid(path, address, "must be an IPv4 address"));
-                    }
-                    ("IPv6", Some(IpAddr::V4(_))) => {
-                        errors.add(FieldError::invalid(path, address, "must be an IPv6 address"));
-                    }
-                    _ => special_address(errors, address, &path),
-                }
-            }
-        }
-    }
-}
-
-fn slice_ports(errors: &mut Errors, object: &Value) {
-    let count = object.get("ports").and_then(Value::as_array).map_or(0, Vec::len);
-    if count > MAX_PORTS {
-        errors.add(FieldError::too_many("ports", count, MAX_PORTS));
-        return;
-    }
-    let mut seen = BTreeSet::new();
-    for (path, port) in each(object, "", "ports") {
-        let name = text(port, "name");
-        if !name.is_empty() {
-            errors.complaints(&format!("{path}.name"), &name.into(), names::dns1123_label(name));
-        }
-        if !seen.insert(name) {
-            errors.add(FieldError::duplicate(format!("{path}.name"), name));
-        }
-        errors.one_of(port, &path, "protocol", PROTOCOLS);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{Errors, each, indexes, items, names, number, text};
+use super::{Errors, Path, Reach, each, indexes, items, names, number, text};
 use crate::field::{FieldError, FieldErrorKind};
 
 const MOST_RULES: usize = 20;
@@ -12,9 +12,9 @@ const MOST_CODES: usize = 255;
 const MAX_INDEXES: usize = 64 * 1024;
 
 /// The `podFailurePolicy` and the `successPolicy` of a job's specification.
-pub(super) fn policies(errors: &mut Errors, spec: &Value, path: &str) {
+pub(super) fn policies(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     if let Some(policy) = spec.get("podFailurePolicy") {
-        let path = format!("{path}.podFailurePolicy");
+        let path = path.to("podFailurePolicy");
         at_most(errors, policy, &path, "rules", MOST_RULES);
         let names = containers(spec);
         for (path, rule) in each(policy, &path, "rules") {
@@ -23,26 +23,26 @@ pub(super) fn policies(errors: &mut Errors, spec: &Value, path: &str) {
         }
     }
     if let Some(policy) = spec.get("successPolicy") {
-        success(errors, spec, policy, &format!("{path}.successPolicy"));
+        success(errors, spec, policy, &path.to("successPolicy"));
     }
 }
 
-fn at_most(errors: &mut Errors, holder: &Value, path: &str, key: &str, most: usize) {
+fn at_most(errors: &mut Errors, holder: &Value, path: &Path<'_>, key: &str, most: usize) {
     let many = items(holder, key).len();
     if many > most {
-        errors.add(FieldError::too_many(format!("{path}.{key}"), many, most));
+        errors.add(FieldError::too_many(path.to(key), many, most));
     }
 }
 
 fn containers(spec: &Value) -> BTreeSet<&str> {
-    let pod = spec.pointer("/template/spec").unwrap_or(&Value::Null);
+    let pod = spec.at("/template/spec").unwrap_or(&Value::Null);
     let all = ["containers", "initContainers"].into_iter().flat_map(|list| items(pod, list));
     all.map(|container| text(container, "name")).collect()
 }
 
 /// A text that must be one of these; clients are told which when there is none.
-fn one_of(errors: &mut Errors, holder: &Value, path: &str, key: &str, known: &[&str]) {
-    let (value, path) = (text(holder, key), format!("{path}.{key}"));
+fn one_of(errors: &mut Errors, holder: &Value, path: &Path<'_>, key: &str, known: &[&str]) {
+    let (value, path) = (text(holder, key), path.to(key));
     if value.is_empty() {
         let listed: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
         errors.add(FieldError::required(path, format!("valid values: [{}]", listed.join(" "))));
@@ -52,14 +52,14 @@ fn one_of(errors: &mut Errors, holder: &Value, path: &str, key: &str, known: &[&
 }
 
 /// `retried`: failures are counted for each index.
-fn failure(errors: &mut Errors, rule: &Value, path: &str, retried: bool, names: &BTreeSet<&str>) {
+fn failure(errors: &mut Errors, rule: &Value, path: &Path<'_>, retried: bool, names: &BTreeSet<&str>) {
     if text(rule, "action") == "FailIndex" && !retried {
         let detail = "requires the backoffLimitPerIndex to be set";
-        errors.add(FieldError::invalid(format!("{path}.action"), "FailIndex", detail));
+        errors.add(FieldError::invalid(path.to("action"), "FailIndex", detail));
     }
     one_of(errors, rule, path, "action", &["Count", "FailIndex", "FailJob", "Ignore"]);
     if let Some(codes) = rule.get("onExitCodes") {
-        exit_codes(errors, codes, &format!("{path}.onExitCodes"), names);
+        exit_codes(errors, codes, &path.to("onExitCodes"), names);
     }
     at_most(errors, rule, path, "onPodConditions", MOST_RULES);
     for (path, pattern) in each(rule, path, "onPodConditions") {
@@ -71,22 +71,22 @@ fn failure(errors: &mut Errors, rule: &Value, path: &str, retried: bool, names: 
         (false, true) => "specifying one of OnExitCodes and OnPodConditions is required",
         _ => return,
     };
-    let (kind, path, detail) = (FieldErrorKind::Invalid, path.to_owned(), detail.to_owned());
+    let (kind, path, detail) = (FieldErrorKind::Invalid, path.to_string(), detail.to_owned());
     errors.add(FieldError { kind, path, value: None, detail });
 }
 
-fn exit_codes(errors: &mut Errors, codes: &Value, path: &str, names: &BTreeSet<&str>) {
+fn exit_codes(errors: &mut Errors, codes: &Value, path: &Path<'_>, names: &BTreeSet<&str>) {
     one_of(errors, codes, path, "operator", &["In", "NotIn"]);
     let name = codes.get("containerName").and_then(Value::as_str);
     if let Some(name) = name.filter(|name| !names.contains(name)) {
         let detail = "must be one of the container or initContainer names in the pod template";
-        errors.add(FieldError::invalid(format!("{path}.containerName"), name, detail));
+        errors.add(FieldError::invalid(path.to("containerName"), name, detail));
     }
     let values = codes.get("values").cloned().unwrap_or_default();
     let all = || items(codes, "values").iter().filter_map(Value::as_i64);
     if all().next().is_none() {
         let detail = "at least one value is required";
-        errors.add(FieldError::invalid(format!("{path}.values"), values.clone(), detail));
+        errors.add(FieldError::invalid(path.to("values"), values.clone(), detail));
     }
     at_most(errors, codes, path, "values", MOST_CODES);
     let mut seen = BTreeSet::new();
@@ -100,11 +100,11 @@ fn exit_codes(errors: &mut Errors, codes: &Value, path: &str, names: &BTreeSet<&
         }
     }
     if !all().is_sorted() {
-        errors.add(FieldError::invalid(format!("{path}.values"), values, "must be ordered"));
+        errors.add(FieldError::invalid(path.to("values"), values, "must be ordered"));
     }
 }
 
-fn success(errors: &mut Errors, spec: &Value, policy: &Value, path: &str) {
+fn success(errors: &mut Errors, spec: &Value, policy: &Value, path: &Path<'_>) {
     if text(spec, "completionMode") != "Indexed" {
         let rule = |rule: &Value| json!({"SucceededIndexes": rule.get("succeededIndexes"), "SucceededCount": rule.get("succeededCount")});
         let rules: Vec<Value> = items(policy, "rules").iter().map(rule).collect();
@@ -113,7 +113,7 @@ fn success(errors: &mut Errors, spec: &Value, policy: &Value, path: &str) {
     }
     if items(policy, "rules").is_empty() {
         let detail = "at least one rules must be specified when the successPolicy is specified";
-        errors.add(FieldError::required(format!("{path}.rules"), detail));
+        errors.add(FieldError::required(path.to("rules"), detail));
     }
     at_most(errors, policy, path, "rules", MOST_RULES);
     // Without a number of completions the job is refused anyway.
@@ -123,7 +123,7 @@ fn success(errors: &mut Errors, spec: &Value, policy: &Value, path: &str) {
     }
 }
 
-fn enough(errors: &mut Errors, rule: &Value, path: &str, completions: i64) {
+fn enough(errors: &mut Errors, rule: &Value, path: &Path<'_>, completions: i64) {
     let list = rule.get("succeededIndexes").and_then(Value::as_str);
     let count = number(rule, "succeededCount");
     if list.is_none() && count.is_none() {
@@ -132,9 +132,9 @@ fn enough(errors: &mut Errors, rule: &Value, path: &str, completions: i64) {
     }
     let mut listed = 0;
     if let Some(list) = list {
-        let path = format!("{path}.succeededIndexes");
+        let path = path.to("succeededIndexes");
         if list.len() > MAX_INDEXES {
-            errors.add(FieldError::too_long(path.as_str(), MAX_INDEXES));
+            errors.add(FieldError::too_long(path, MAX_INDEXES));
         }
         match indexes::count(list, completions) {
             Ok(count) => listed = count,
@@ -151,6 +151,6 @@ fn enough(errors: &mut Errors, rule: &Value, path: &str, completions: i64) {
     let bounds = bounds.into_iter().take(if list.is_some() { 2 } else { 1 });
     for (most, what) in bounds.filter(|(most, _)| count.is_some_and(|count| count > *most)) {
         let detail = format!("must be less than or equal to {most} ({what})");
-        errors.add(FieldError::invalid(format!("{path}.succeededCount"), count, detail));
+        errors.add(FieldError::invalid(path.to("succeededCount"), count, detail));
     }
 }

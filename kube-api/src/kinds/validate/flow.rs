@@ -2,9 +2,8 @@
 
 use serde_json::Value;
 
-use super::checks::Check::{Format, Required, With};
-use super::checks::Line;
-use super::{Errors, each, is_true, items, names, number, text};
+use super::check::Check::{Format, Required, With};
+use super::{Errors, Line, Path, Reach, SPEC, each, is_true, items, names, number, text};
 use crate::field::FieldError;
 
 const VERBS: &[&str] =
@@ -24,10 +23,10 @@ pub(super) const SCHEMA: &[Line] = &[
 
 pub(super) const LEVEL: &[Line] = &[("", With(level))];
 
-fn precedence(errors: &mut Errors, schema: &Value, _: &str) {
+fn precedence(errors: &mut Errors, schema: &Value, _: &Path<'_>) {
     let spec = schema.get("spec").unwrap_or(&Value::Null);
     let precedence = number(spec, "matchingPrecedence").unwrap_or_default();
-    let name = schema.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
+    let name = schema.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     for (wrong, detail) in [
         (precedence <= 0, "must be a positive value".to_owned()),
         (precedence > MAX_PRECEDENCE, format!("must not be greater than {MAX_PRECEDENCE}")),
@@ -42,17 +41,17 @@ fn precedence(errors: &mut Errors, schema: &Value, _: &str) {
     }
 }
 
-fn method(errors: &mut Errors, method: &Value, path: &str) {
+fn method(errors: &mut Errors, method: &Value, path: &Path<'_>) {
     const TYPES: &[&str] = &["ByNamespace", "ByUser"];
     if !TYPES.contains(&text(method, "type")) {
-        errors.add(FieldError::not_supported(format!("{path}.type"), method.clone(), TYPES));
+        errors.add(FieldError::not_supported_struct(path.to("type"), &["type"], method, TYPES));
     }
 }
 
-fn rule(errors: &mut Errors, rule: &Value, path: &str) {
+fn rule(errors: &mut Errors, rule: &Value, path: &Path<'_>) {
     if items(rule, "subjects").is_empty() {
         let detail = "subjects must contain at least one value";
-        errors.add(FieldError::required(format!("{path}.subjects"), detail));
+        errors.add(FieldError::required(path.to("subjects"), detail));
     }
     each(rule, path, "subjects").for_each(|(path, of)| subject(errors, of, &path));
     if items(rule, "resourceRules").is_empty() && items(rule, "nonResourceRules").is_empty() {
@@ -67,14 +66,14 @@ fn rule(errors: &mut Errors, rule: &Value, path: &str) {
 const SUBJECTS: [(&str, &str); 3] =
     [("Group", "group"), ("ServiceAccount", "serviceAccount"), ("User", "user")];
 
-fn subject(errors: &mut Errors, subject: &Value, path: &str) {
+fn subject(errors: &mut Errors, subject: &Value, path: &Path<'_>) {
     let kind = text(subject, "kind");
     if !SUBJECTS.iter().any(|(known, _)| *known == kind) {
         let known = SUBJECTS.map(|(known, _)| known);
-        return errors.add(FieldError::not_supported(format!("{path}.kind"), kind, &known));
+        return errors.add(FieldError::not_supported(path.to("kind"), kind, &known));
     }
     for (of, field) in SUBJECTS {
-        let at = format!("{path}.{field}");
+        let at = path.to(field);
         match subject.get(field) {
             Some(named) if of == kind => {
                 let given = errors.required(named, &at, "name");
@@ -95,46 +94,46 @@ fn subject(errors: &mut Errors, subject: &Value, path: &str) {
     }
 }
 
-fn account(errors: &mut Errors, account: &Value, path: &str, named: bool) {
+fn account(errors: &mut Errors, account: &Value, path: &Path<'_>, named: bool) {
     let (name, namespace) = (text(account, "name"), text(account, "namespace"));
     if named && name != "*" {
         errors.format(path, "name", name, names::dns1123_subdomain);
     }
     if namespace.is_empty() {
         let detail = "must specify namespace for service account";
-        errors.add(FieldError::required(format!("{path}.namespace"), detail));
+        errors.add(FieldError::required(path.to("namespace"), detail));
     } else {
         errors.format(path, "namespace", namespace, names::dns1123_label);
     }
 }
 
 /// Whether a list names all, by `*`; who does so names nothing besides.
-fn all(errors: &mut Errors, rule: &Value, path: &str, key: &str, called: &str) -> bool {
+fn all(errors: &mut Errors, rule: &Value, path: &Path<'_>, key: &str, called: &str) -> bool {
     let list = items(rule, key);
     let all = list.iter().any(|item| item == "*");
     if all && list.len() > 1 {
         let detail = format!("if '*' is present, must not specify other {called}");
-        errors.add(FieldError::invalid(format!("{path}.{key}"), list.to_vec(), detail));
+        errors.add(FieldError::invalid(path.to(key), list.to_vec(), detail));
     }
     all
 }
 
-fn filled(errors: &mut Errors, rule: &Value, path: &str, key: &str, why: &str) {
+fn filled(errors: &mut Errors, rule: &Value, path: &Path<'_>, key: &str, why: &str) {
     if items(rule, key).is_empty() {
-        errors.add(FieldError::required(format!("{path}.{key}"), why));
+        errors.add(FieldError::required(path.to(key), why));
     }
 }
 
-fn verbs(errors: &mut Errors, rule: &Value, path: &str) {
+fn verbs(errors: &mut Errors, rule: &Value, path: &Path<'_>) {
     filled(errors, rule, path, "verbs", "verbs must contain at least one value");
     let list = items(rule, "verbs");
     let known = |verb: &Value| verb.as_str().is_some_and(|verb| VERBS.contains(&verb));
     if !all(errors, rule, path, "verbs", "verbs") && !list.iter().all(known) {
-        errors.add(FieldError::not_supported(format!("{path}.verbs"), list.to_vec(), VERBS));
+        errors.add(FieldError::not_supported(path.to("verbs"), list.to_vec(), VERBS));
     }
 }
 
-fn resources(errors: &mut Errors, rule: &Value, path: &str) {
+fn resources(errors: &mut Errors, rule: &Value, path: &Path<'_>) {
     verbs(errors, rule, path);
     for (key, one, many) in [("apiGroups", "api group", "api groups"), ("resources", "resource", "resources")]
     {
@@ -143,7 +142,7 @@ fn resources(errors: &mut Errors, rule: &Value, path: &str) {
     }
     if items(rule, "namespaces").is_empty() && !is_true(rule, "clusterScope") {
         let detail = "resource rules that are not cluster scoped must supply at least one namespace";
-        errors.add(FieldError::required(format!("{path}.namespaces"), detail));
+        errors.add(FieldError::required(path.to("namespaces"), detail));
     } else if !all(errors, rule, path, "namespaces", "namespaces") {
         for (path, namespace) in each(rule, path, "namespaces") {
             let complaints = names::dns1123_label(namespace.as_str().unwrap_or_default()).into_iter();
@@ -154,7 +153,7 @@ fn resources(errors: &mut Errors, rule: &Value, path: &str) {
     }
 }
 
-fn addresses(errors: &mut Errors, rule: &Value, path: &str) {
+fn addresses(errors: &mut Errors, rule: &Value, path: &Path<'_>) {
     verbs(errors, rule, path);
     filled(errors, rule, path, "nonResourceURLs", "nonResourceURLs must contain at least one value");
     if all(errors, rule, path, "nonResourceURLs", "non-resource URLs") {
@@ -177,8 +176,8 @@ fn addresses(errors: &mut Errors, rule: &Value, path: &str) {
     }
 }
 
-fn level(errors: &mut Errors, level: &Value, _: &str) {
-    let name = level.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
+fn level(errors: &mut Errors, level: &Value, _: &Path<'_>) {
+    let name = level.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let spec = level.get("spec").unwrap_or(&Value::Null);
     let (ty, limited, exempt) = (text(spec, "type"), spec.get("limited"), spec.get("exempt"));
     if (name == "exempt") != (ty == "Exempt") {
@@ -199,10 +198,10 @@ fn level(errors: &mut Errors, level: &Value, _: &str) {
         _ => errors.add(FieldError::not_supported("spec.type", ty, &["Exempt", "Limited"])),
     }
     if let ("Exempt", Some(exempt)) = (ty, exempt) {
-        shares(errors, exempt, "spec.exempt");
+        shares(errors, exempt, &Path::new("spec.exempt"));
     }
     if let ("Limited", Some(limited)) = (ty, limited) {
-        shares(errors, limited, "spec.limited");
+        shares(errors, limited, &Path::new("spec.limited"));
         response(errors, limited.get("limitResponse").unwrap_or(&Value::Null));
         if let Some(n) = number(limited, "borrowingLimitPercent").filter(|n| *n < 0) {
             let detail = "if specified, must be a non-negative integer";
@@ -211,19 +210,20 @@ fn level(errors: &mut Errors, level: &Value, _: &str) {
     }
 }
 
-fn shares(errors: &mut Errors, of: &Value, path: &str) {
+fn shares(errors: &mut Errors, of: &Value, path: &Path<'_>) {
     if let Some(shares) = number(of, "nominalConcurrencyShares").filter(|n| *n < 0) {
-        let path = format!("{path}.nominalConcurrencyShares");
+        let path = path.to("nominalConcurrencyShares");
         errors.add(FieldError::invalid(path, shares, "must be a non-negative integer"));
     }
     if let Some(percent) = number(of, "lendablePercent").filter(|n| !(0..=100).contains(n)) {
-        let path = format!("{path}.lendablePercent");
+        let path = path.to("lendablePercent");
         errors.add(FieldError::invalid(path, percent, "must be between 0 and 100, inclusive"));
     }
 }
 
 fn response(errors: &mut Errors, response: &Value) {
-    let at = |key: &str| format!("spec.limited.limitResponse.{key}");
+    let path = SPEC.to("limited.limitResponse");
+    let at = |key: &'static str| path.to(key);
     match (text(response, "type"), response.get("queuing")) {
         ("Reject", Some(_)) => {
             let detail = "must be nil if limited.limitResponse.type is not Limited";
@@ -239,11 +239,11 @@ fn response(errors: &mut Errors, response: &Value) {
     }
 }
 
-fn queues(errors: &mut Errors, queuing: &Value, path: &str) {
+fn queues(errors: &mut Errors, queuing: &Value, path: &Path<'_>) {
     let of = |key: &str| number(queuing, key).unwrap_or_default();
     let (queues, hand) = (of("queues"), of("handSize"));
     let mut refuse = |key: &str, detail: String| {
-        errors.add(FieldError::invalid(format!("{path}.{key}"), of(key), detail));
+        errors.add(FieldError::invalid(path.to(key), of(key), detail));
     };
     for key in ["queueLengthLimit", "queues", "handSize"] {
         if of(key) <= 0 {

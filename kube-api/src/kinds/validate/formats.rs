@@ -15,10 +15,10 @@ const UNDERSCORED: &str = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
 /// An IP address. Leading zeros are read as decimals, as they always were, though they are frowned upon.
 pub(in crate::kinds) fn address(text: &str) -> Option<IpAddr> {
     text.parse().ok().or_else(|| {
-        let part =
-            |part: &str| Some(part).filter(|p| (1..=3).contains(&p.len())).and_then(|p| p.parse().ok());
-        let parts: Vec<u8> = text.split('.').map(part).collect::<Option<_>>()?;
-        <[u8; 4]>::try_from(parts).ok().map(|octets| Ipv4Addr::from(octets).into())
+        let mut parts = text.split('.');
+        let mut part = || parts.next().filter(|part| part.len() <= 3)?.parse::<u8>().ok();
+        let address = Ipv4Addr::new(part()?, part()?, part()?, part()?);
+        parts.next().is_none().then_some(address.into())
     })
 }
 
@@ -36,7 +36,7 @@ pub(super) fn cidr(text: &str) -> Vec<String> {
     complaint(range(text).is_some(), "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)")
 }
 
-fn complaint(right: bool, text: &str) -> Vec<String> {
+pub(super) fn complaint(right: bool, text: &str) -> Vec<String> {
     if right { Vec::new() } else { vec![text.to_owned()] }
 }
 
@@ -55,7 +55,7 @@ pub(super) fn host(text: &str) -> Vec<String> {
 
 /// A domain that names are searched in, in which labels may have underscores; `.` alone searches nowhere else.
 pub(super) fn search_domain(text: &str) -> Vec<String> {
-    let text = text.strip_suffix('.').unwrap_or(text);
+    let (is_root, text) = (text == ".", text.strip_suffix('.').unwrap_or(text));
     let label = |label: &str| {
         let label = label.strip_prefix('_').unwrap_or(label);
         let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_';
@@ -64,7 +64,7 @@ pub(super) fn search_domain(text: &str) -> Vec<String> {
             && !label.ends_with(['-', '_'])
             && label.bytes().all(inner)
     };
-    if text.is_empty() || text.split('.').all(label) {
+    if is_root || text.split('.').all(label) {
         return complaint(text.len() <= 253, "must be no more than 253 bytes");
     }
     let message = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', \
@@ -94,8 +94,16 @@ pub(super) fn path_segment(text: &str) -> Vec<String> {
 }
 
 /// A qualified name in which the case does not matter.
-pub(super) fn caseless_name(text: &str) -> Vec<String> {
-    names::label_key(&text.to_lowercase())
+pub(in crate::kinds) fn caseless_name(text: &str) -> Vec<String> {
+    caseless(text, names::label_key)
+}
+
+pub(super) fn caseless_domain(text: &str) -> Vec<String> {
+    caseless(text, names::dns1123_subdomain)
+}
+
+fn caseless(text: &str, format: Format) -> Vec<String> {
+    if text.contains(char::is_uppercase) { format(&text.to_lowercase()) } else { format(text) }
 }
 
 /// A relative path that never leads upwards.

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::pod_update::put;
-use super::{Errors, items};
+use super::{Errors, Reach, items};
 use crate::field::FieldError;
 
 const TERMS: &str = "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";
@@ -31,7 +31,7 @@ pub(super) fn narrowed(errors: &mut Errors, now: &Value, then: &Value) {
 }
 
 fn terms(spec: &Value) -> &[Value] {
-    let list = spec.pointer(&format!("/{}", TERMS.replace('.', "/"))).and_then(Value::as_array);
+    let list = spec.at(&format!("/{}", TERMS.replace('.', "/"))).and_then(Value::as_array);
     list.map(Vec::as_slice).unwrap_or_default()
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Errors, number, text};
+use super::{Errors, Path, number, text};
 use crate::field::FieldError;
 
 const MOST: i64 = 100_000;
@@ -10,21 +10,17 @@ const MOST: i64 = 100_000;
 const FEWER: i64 = 10_000;
 
 /// What only jobs can have whose pods are numbered.
-pub(super) fn indexes(errors: &mut Errors, spec: &Value, path: &str) {
+pub(super) fn indexes(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     let given = |key: &str| number(spec, key);
     let (failed, retries) = (given("maxFailedIndexes"), given("backoffLimitPerIndex"));
-    let required = |key: &str, detail: &str| FieldError::required(format!("{path}.{key}"), detail);
+    let required = |key: &str, detail: &str| FieldError::required(path.to(key), detail);
     if failed.is_some() && retries.is_none() {
         errors.add(required("backoffLimitPerIndex", "when maxFailedIndexes is specified"));
     }
     if text(spec, "completionMode") != "Indexed" {
         for (key, n) in [("backoffLimitPerIndex", retries), ("maxFailedIndexes", failed)] {
             if let Some(n) = n {
-                errors.add(FieldError::invalid(
-                    format!("{path}.{key}"),
-                    n,
-                    "requires indexed completion mode",
-                ));
+                errors.add(FieldError::invalid(path.to(key), n, "requires indexed completion mode"));
             }
         }
         return;
@@ -41,7 +37,7 @@ pub(super) fn indexes(errors: &mut Errors, spec: &Value, path: &str) {
 }
 
 /// `many`: the job is so large that less of it may go on at once.
-fn bounds(errors: &mut Errors, spec: &Value, path: &str, completions: Option<i64>, many: bool) {
+fn bounds(errors: &mut Errors, spec: &Value, path: &Path<'_>, completions: Option<i64>, many: bool) {
     const LARGE: &str = "must be less than or equal to 10000 when completions are above 100000 and used with \
         backoff limit per index";
     let bounds = [
@@ -53,7 +49,7 @@ fn bounds(errors: &mut Errors, spec: &Value, path: &str, completions: Option<i64
     ];
     for (key, most, detail) in bounds {
         if let Some(n) = number(spec, key).filter(|n| most.is_some_and(|most| *n > most)) {
-            errors.add(FieldError::invalid(format!("{path}.{key}"), n, detail));
+            errors.add(FieldError::invalid(path.to(key), n, detail));
         }
     }
 }

@@ -1,39 +1,52 @@
-//! Jobs, and jobs by the clock.
+//! Jobs.
 
 use std::sync::LazyLock;
 
 use serde_json::{Value, json};
 
-use super::checks::Check::{Format, Known, NotNegative, With};
-use super::checks::Checks;
+use super::check::Check::{Immutable, Known, MaxBytes, NotNegative, Update, When, With};
 use super::network::domain_prefixed;
-use super::{Errors, failure, indexes, label_selector, names, number, pod, schedule, text};
+use super::{
+    Checks, Errors, Line, Path, Reach, SPEC, failure, has, indexes, is_new, is_true, names, number, pod,
+    selector_of_template, text,
+};
 use crate::field::FieldError;
 use crate::selector::LabelSelector;
 
+pub(super) const JOB: &[Line] = &[
+    ("", When(|job| !is_true(&job["spec"], "manualSelector"), &[("", With(generated))])),
+    ("spec", With(job_spec)),
+    ("", With(selected)),
+    ("", With(host_names)),
+    ("spec", Update(completions)),
+    ("spec.selector", Immutable),
+    ("", Update(same_pods)),
+    ("spec.completionMode|podFailurePolicy|backoffLimitPerIndex|managedBy|successPolicy", Immutable),
+];
+
 /// What a job's pods look like is decided once. Until it starts, it may still be said where they run.
-pub(in crate::kinds) fn job_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
-    errors.immutable(new, old, "spec.selector");
-    let waits = old.pointer("/spec/suspend") == Some(&Value::Bool(true));
-    let started = old.pointer("/status/startTime").is_some_and(|time| !time.is_null());
-    let template = |object: &Value| {
-        let mut template = object.pointer("/spec/template").cloned().unwrap_or_default();
-        if waits && !started {
-            directives(&mut template);
-        }
+fn same_pods(new: &Value, old: &Value) -> Vec<FieldError> {
+    let (now, then) = (&new["spec"]["template"], &old["spec"]["template"]);
+    let waits = is_true(&old["spec"], "suspend") && !has(&old["status"], "startTime");
+    let rest = |template: &Value| {
+        let mut template = template.clone();
+        directives(&mut template);
         template
     };
-    if template(new) != template(old) {
-        let value = new.pointer("/spec/template").cloned().unwrap_or_default();
-        errors.add(FieldError::invalid("spec.template", value, "field is immutable"));
+    if now == then || (waits && rest(now) == rest(then)) {
+        return Vec::new();
     }
-    for field in ["completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"]
-    {
-        errors.immutable(new, old, &format!("spec.{field}"));
-    }
-    if text(new.get("spec").unwrap_or(&Value::Null), "completionMode") != "Indexed" {
-        errors.immutable(new, old, "spec.completions");
+    vec![FieldError::invalid("spec.template", now.clone(), "field is immutable")]
+}
+
+/// Only a job whose numbered pods all run at once grows and shrinks.
+fn completions(now: &Value, then: &Value) -> Vec<FieldError> {
+    let (mut errors, path, count) = (Errors::default(), &SPEC.to("completions"), &now["completions"]);
+    if now["completionMode"] == "Indexed" {
+        let may = count.is_null() || *count == then["completions"] || *count == now["parallelism"];
+        errors.must(path, count, may, "can only be modified in tandem with spec.parallelism");
+    } else {
+        errors.immutable(count, &then["completions"], path);
     }
     errors.0
 }
@@ -53,17 +66,12 @@ fn directives(template: &mut Value) {
     }
 }
 
-static SPEC: LazyLock<Checks> = LazyLock::new(|| {
+static NUMBERS: LazyLock<Checks> = LazyLock::new(|| {
     Checks::new(&[
-        ("parallelism", NotNegative),
-        ("completions", NotNegative),
-        ("activeDeadlineSeconds", NotNegative),
-        ("backoffLimit", NotNegative),
-        ("ttlSecondsAfterFinished", NotNegative),
-        ("backoffLimitPerIndex", NotNegative),
-        ("maxFailedIndexes", NotNegative),
-        ("managedBy", Format(domain_prefixed)),
-        ("managedBy", With(managed_by)),
+        ("parallelism|completions|activeDeadlineSeconds|backoffLimit|ttlSecondsAfterFinished", NotNegative),
+        ("backoffLimitPerIndex|maxFailedIndexes", NotNegative),
+        ("managedBy", With(domain_prefixed)),
+        ("managedBy", MaxBytes(63)),
         ("completionMode", Known(&["NonIndexed", "Indexed"])),
         ("", With(indexes::indexes)),
         ("", With(failure::policies)),
@@ -71,26 +79,48 @@ static SPEC: LazyLock<Checks> = LazyLock::new(|| {
     ])
 });
 
-/// Jobs run their pods to completion.
-pub(in crate::kinds) fn job(object: &Value) -> Vec<FieldError> {
-    let mut errors = Errors::default();
-    let spec = object.get("spec").unwrap_or(&Value::Null);
-    job_spec(&mut errors, spec, "spec");
-    if let Some(selector) = spec.get("selector") {
-        label_selector(&mut errors, selector, "spec.selector");
-        let labels = spec.pointer("/template/metadata/labels").unwrap_or(&Value::Null);
-        if LabelSelector::from_object(selector).is_ok_and(|selector| !selector.matches_object(labels)) {
-            let detail = "`selector` does not match template `labels`";
-            errors.add(FieldError::invalid("spec.template.metadata.labels", labels.clone(), detail));
-        }
+/// Until it is prepared, a job has no selector unless it brings one.
+fn selected(errors: &mut Errors, job: &Value, _: &Path<'_>) {
+    let spec = &job["spec"];
+    if has(spec, "selector") || is_true(spec, "manualSelector") || !is_new(job) {
+        selector_of_template(errors, spec, "job");
     }
-    host_names(&mut errors, object, spec);
-    errors.0
 }
 
+/// A job selects by its own name and uid. A copy of another job would take that one's pods.
+fn generated(errors: &mut Errors, job: &Value, path: &Path<'_>) {
+    let (spec, path) = (&job["spec"], path.to("spec.template.metadata.labels"));
+    let Some(selector) = spec.get("selector").filter(|_| has(&job["metadata"], "uid")) else { return };
+    let own = LABELS.map(|(key, field)| (key, text(&job["metadata"], field)));
+    for (key, due) in own {
+        match spec["template"]["metadata"]["labels"][key].as_str() {
+            None => errors.add(FieldError::required(path.key(key), format!("must be '{due}'"))),
+            Some(other) if other != due => errors.must(
+                &path.key(key),
+                &spec["template"]["metadata"]["labels"],
+                false,
+                &format!("must be '{due}'"),
+            ),
+            Some(_) => {}
+        }
+    }
+    let is_foreign =
+        LabelSelector::from_object(selector).is_ok_and(|it| !it.matches_object(&Value::from_iter(own)));
+    errors.must(&SPEC.to("selector"), selector, !is_foreign, "`selector` not auto-generated");
+}
+
+/// The labels of a job's pods, and the metadata of the job that they repeat.
+const LABELS: [(&str, &str); 4] = [
+    ("controller-uid", "uid"),
+    ("job-name", "name"),
+    ("batch.kubernetes.io/controller-uid", "uid"),
+    ("batch.kubernetes.io/job-name", "name"),
+];
+
 /// Numbered pods are called after the job and their number, and so are their hosts.
-fn host_names(errors: &mut Errors, object: &Value, spec: &Value) {
-    let name = object.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
+fn host_names(errors: &mut Errors, object: &Value, _: &Path<'_>) {
+    let spec = &object["spec"];
+    let name = object.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let last = number(spec, "completions").filter(|n| *n > 0 && text(spec, "completionMode") == "Indexed");
     let Some(host) = last.map(|completions| format!("{name}-{}", completions - 1)) else { return };
     if !name.is_empty() && !names::dns1123_label(&host).is_empty() {
@@ -99,40 +129,17 @@ fn host_names(errors: &mut Errors, object: &Value, spec: &Value) {
     }
 }
 
-/// A job's name with a time behind it must still be a name.
-const MAX_NAME: usize = 52;
-
-pub(in crate::kinds) fn cron_job(object: &Value) -> Vec<FieldError> {
-    let (mut errors, spec) = (Errors::default(), object.get("spec").unwrap_or(&Value::Null));
-    if errors.required(spec, "spec", "schedule") {
-        schedule::schedule(&mut errors, spec);
-    }
-    errors.nonnegative(spec, "spec", "startingDeadlineSeconds");
-    schedule::time_zone(&mut errors, spec);
-    errors.one_of(spec, "spec", "concurrencyPolicy", &["Allow", "Forbid", "Replace"]);
-    let job = spec.pointer("/jobTemplate/spec").unwrap_or(&Value::Null);
-    job_spec(&mut errors, job, "spec.jobTemplate.spec");
-    errors.nonnegative(spec, "spec", "successfulJobsHistoryLimit");
-    errors.nonnegative(spec, "spec", "failedJobsHistoryLimit");
-    let name = object.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
-    if name.len() > MAX_NAME {
-        let detail = format!("must be no more than {MAX_NAME} characters");
-        errors.add(FieldError::invalid("metadata.name", name, detail));
-    }
-    errors.0
-}
-
-fn job_spec(errors: &mut Errors, spec: &Value, path: &str) {
+pub(super) fn job_spec(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     let nothing = json!({});
-    SPEC.apply(errors, if spec.is_null() { &nothing } else { spec }, path);
-    let template = format!("{path}.template");
+    NUMBERS.apply(errors, if spec.is_null() { &nothing } else { spec }, path);
+    let template = path.to("template");
     let Some(value) = spec.get("template") else {
-        errors.add(FieldError::required(format!("{template}.spec.containers"), ""));
+        errors.add(FieldError::required(template.to("spec.containers"), ""));
         return;
     };
     pod::template(errors, value, &template, &[]);
-    let policy = value.pointer("/spec/restartPolicy").and_then(Value::as_str).unwrap_or_default();
-    let path = format!("{template}.spec.restartPolicy");
+    let policy = value.at("/spec/restartPolicy").and_then(Value::as_str).unwrap_or_default();
+    let path = template.to("spec.restartPolicy");
     match policy {
         "Always" | "" => errors.add(FieldError::required(path, "valid values: \"OnFailure\", \"Never\"")),
         "OnFailure" if spec.get("podFailurePolicy").is_some() => {
@@ -144,19 +151,9 @@ fn job_spec(errors: &mut Errors, spec: &Value, path: &str) {
     }
 }
 
-fn managed_by(errors: &mut Errors, name: &Value, path: &str) {
-    const LONGEST: usize = 63;
-    if name.as_str().is_some_and(|name| name.len() > LONGEST) {
-        errors.add(FieldError::too_long(path, LONGEST));
-    }
-}
-
 /// When a pod is replaced; a policy for failures needs to see them first.
-fn replacement(errors: &mut Errors, spec: &Value, path: &str) {
-    let policy = text(spec, "podReplacementPolicy");
+fn replacement(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     let known: &[&str] =
         if spec.get("podFailurePolicy").is_some() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
-    if !policy.is_empty() && !known.contains(&policy) {
-        errors.add(FieldError::not_supported(format!("{path}.podReplacementPolicy"), policy, known));
-    }
+    errors.one_of_if_given(spec, path, "podReplacementPolicy", known);
 }

@@ -5,20 +5,20 @@ use std::collections::{BTreeSet, HashMap};
 
 use serde_json::Value;
 
-use super::{Errors, each, text};
+use super::{Errors, Path, each, names, text};
 use crate::field::FieldError;
-use crate::kinds::names;
 
-pub(super) fn label_keys(errors: &mut Errors, spec: &Value, path: &str) {
+pub(super) fn label_keys(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     for kind in ["podAffinity", "podAntiAffinity"] {
-        let Some(affinity) = spec.pointer(&format!("/affinity/{kind}")) else { continue };
-        let path = format!("{path}.affinity.{kind}");
+        let Some(affinity) = spec["affinity"].get(kind) else { continue };
+        let path = path.to("affinity");
+        let path = path.to(kind);
         for (path, term) in each(affinity, &path, "requiredDuringSchedulingIgnoredDuringExecution") {
             term_keys(errors, term, &path);
         }
         for (path, weighted) in each(affinity, &path, "preferredDuringSchedulingIgnoredDuringExecution") {
             if let Some(term) = weighted.get("podAffinityTerm") {
-                term_keys(errors, term, &format!("{path}.podAffinityTerm"));
+                term_keys(errors, term, &path.to("podAffinityTerm"));
             }
         }
     }
@@ -27,7 +27,7 @@ pub(super) fn label_keys(errors: &mut Errors, spec: &Value, path: &str) {
     }
 }
 
-fn term_keys(errors: &mut Errors, term: &Value, path: &str) {
+fn term_keys(errors: &mut Errors, term: &Value, path: &Path<'_>) {
     well_formed(errors, term, path, "matchLabelKeys");
     well_formed(errors, term, path, "mismatchLabelKeys");
     not_in_selector(errors, term, path);
@@ -42,19 +42,19 @@ fn keys<'v>(term: &'v Value, field: &str) -> impl Iterator<Item = &'v str> {
     term.get(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
-fn well_formed(errors: &mut Errors, term: &Value, path: &str, field: &str) {
-    let path = format!("{path}.{field}");
+fn well_formed(errors: &mut Errors, term: &Value, path: &Path<'_>, field: &str) {
+    let path = path.to(field);
     if term.get("labelSelector").is_none() && keys(term, field).next().is_some() {
         errors.add(FieldError::forbidden(path, "must not be specified when labelSelector is not set"));
         return;
     }
     for (at, key) in keys(term, field).enumerate() {
-        errors.complaints(&format!("{path}[{at}]"), &key.into(), names::label_key(key));
+        errors.complaints(&path.item(at), key, names::label_key(key));
     }
 }
 
 /// The path of this error lacks the field's name in upstream, too.
-fn not_in_selector(errors: &mut Errors, term: &Value, path: &str) {
+fn not_in_selector(errors: &mut Errors, term: &Value, path: &Path<'_>) {
     let places: HashMap<_, _> = keys(term, "matchLabelKeys").enumerate().map(|(at, key)| (key, at)).collect();
     let Some(selector) = term.get("labelSelector").filter(|_| !places.is_empty()) else { return };
     let labels = selector.get("matchLabels").and_then(Value::as_object).into_iter().flatten();
@@ -73,6 +73,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::kinds::validate::SPEC;
 
     const TERM: &str = "spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution[0]";
     const WEIGHTED: &str =
@@ -89,7 +90,7 @@ mod tests {
             "topologySpreadConstraints": [term],
         });
         let mut errors = Errors::default();
-        label_keys(&mut errors, &spec, "spec");
+        label_keys(&mut errors, &spec, SPEC);
         let found: Vec<_> = errors.0.iter().map(ToString::to_string).collect();
         let expected: Vec<_> = [TERM, WEIGHTED, "spec.topologySpreadConstraints[0]"]
             .iter()
@@ -125,7 +126,7 @@ mod tests {
         );
         let mut errors = Errors::default();
         let term = json!({"labelSelector": {}, "mismatchLabelKeys": ["-"]});
-        label_keys(&mut errors, &json!({"topologySpreadConstraints": [term]}), "spec");
+        label_keys(&mut errors, &json!({"topologySpreadConstraints": [term]}), SPEC);
         let path = "spec.topologySpreadConstraints[0].mismatchLabelKeys[0]: Invalid value: \"-\": ";
         assert!(errors.0[0].to_string().starts_with(path), "{}", errors.0[0]);
     }

@@ -5,29 +5,29 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::container::Pod;
-use super::{Errors, each, formats, is_true, items, text};
+use super::{Errors, Path, Reach, each, formats, is_true, items, text};
 use crate::field::FieldError;
 
-pub(super) fn mounts(errors: &mut Errors, container: &Value, path: &str, pod: &Pod<'_>) {
+pub(super) fn mounts(errors: &mut Errors, container: &Value, path: &Path<'_>, pod: &Pod<'_>) {
     let [names, places] = ["name", "devicePath"].map(|key| texts(container, "volumeDevices", key));
     let mut paths = BTreeSet::new();
     for (here, mount) in each(container, path, "volumeMounts") {
         let (name, target) = (text(mount, "name"), text(mount, "mountPath"));
         errors.required(mount, &here, "name");
         if !pod.volumes.contains_key(name) {
-            errors.add(FieldError::not_found(format!("{here}.name"), name));
+            errors.add(FieldError::not_found(here.to("name"), name));
         }
         errors.required(mount, &here, "mountPath");
         if !paths.insert(target) {
-            errors.add(FieldError::invalid(format!("{here}.mountPath"), target, "must be unique"));
+            errors.add(FieldError::invalid(here.to("mountPath"), target, "must be unique"));
         }
         if names.contains(name) {
             let detail = "must not already exist in volumeDevices";
-            errors.add(FieldError::invalid(format!("{here}.name"), name, detail));
+            errors.add(FieldError::invalid(here.to("name"), name, detail));
         }
         if places.contains(target) {
             let detail = "must not already exist as a path in volumeDevices";
-            errors.add(FieldError::invalid(format!("{here}.mountPath"), target, detail));
+            errors.add(FieldError::invalid(here.to("mountPath"), target, detail));
         }
         sub_path(errors, mount, &here, path);
         propagation(errors, mount, path, container);
@@ -35,33 +35,31 @@ pub(super) fn mounts(errors: &mut Errors, container: &Value, path: &str, pod: &P
 }
 
 /// Some complaints name the list of mounts, and not the mount, in upstream, too.
-fn sub_path(errors: &mut Errors, mount: &Value, here: &str, container: &str) {
+fn sub_path(errors: &mut Errors, mount: &Value, here: &Path<'_>, container: &Path<'_>) {
     let (plain, expanded) = (text(mount, "subPath"), text(mount, "subPathExpr"));
-    let list = || format!("{container}.volumeMounts");
+
     if !plain.is_empty() {
-        errors.complaints(&format!("{}.subPath", list()), &plain.into(), formats::descending(plain));
+        errors.complaints(&container.to("volumeMounts.subPath"), plain, formats::descending(plain));
     }
     if !expanded.is_empty() {
         if !plain.is_empty() {
             let detail = "subPathExpr and subPath are mutually exclusive";
-            errors.add(FieldError::invalid(format!("{here}.subPathExpr"), expanded, detail));
+            errors.add(FieldError::invalid(here.to("subPathExpr"), expanded, detail));
         }
         let complaints = formats::descending(expanded);
-        errors.complaints(&format!("{}.subPathExpr", list()), &expanded.into(), complaints);
+        errors.complaints(&container.to("volumeMounts.subPathExpr"), expanded, complaints);
     }
 }
 
-fn propagation(errors: &mut Errors, mount: &Value, container_path: &str, container: &Value) {
+fn propagation(errors: &mut Errors, mount: &Value, container_path: &Path<'_>, container: &Value) {
     let (mode, recursive) = (text(mount, "mountPropagation"), text(mount, "recursiveReadOnly"));
-    if mode.is_empty() && recursive.is_empty() {
-        return;
-    }
-    let list = format!("{container_path}.volumeMounts");
+
+    let list = container_path.to("volumeMounts");
     errors.one_of_if_given(mount, &list, "mountPropagation", &["Bidirectional", "HostToContainer", "None"]);
-    let privileged = container.pointer("/securityContext/privileged") == Some(&Value::Bool(true));
+    let privileged = container.at("/securityContext/privileged") == Some(&Value::Bool(true));
     if mode == "Bidirectional" && !privileged {
         let detail = "Bidirectional mount propagation is available only to privileged containers";
-        errors.add(FieldError::forbidden(format!("{list}.mountPropagation"), detail));
+        errors.add(FieldError::forbidden(list.to("mountPropagation"), detail));
     }
     let modes = &["Disabled", "Enabled", "IfPossible"];
     errors.one_of_if_given(mount, &list, "recursiveReadOnly", modes);
@@ -69,7 +67,7 @@ fn propagation(errors: &mut Errors, mount: &Value, container_path: &str, contain
         return;
     }
     let mut refuse = |detail: &str| {
-        errors.add(FieldError::forbidden(format!("{list}.recursiveReadOnly"), detail));
+        errors.add(FieldError::forbidden(list.to("recursiveReadOnly"), detail));
     };
     if !is_true(mount, "readOnly") {
         refuse("may only be specified when readOnly is true");
@@ -80,7 +78,7 @@ fn propagation(errors: &mut Errors, mount: &Value, container_path: &str, contain
 }
 
 /// Volumes that containers get as devices, without a file system.
-pub(super) fn devices(errors: &mut Errors, container: &Value, path: &str, pod: &Pod<'_>) {
+pub(super) fn devices(errors: &mut Errors, container: &Value, path: &Path<'_>, pod: &Pod<'_>) {
     if items(container, "volumeDevices").is_empty() {
         return;
     }
@@ -88,12 +86,12 @@ pub(super) fn devices(errors: &mut Errors, container: &Value, path: &str, pod: &
     let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
     for (path, device) in each(container, path, "volumeDevices") {
         let (name, target) = (text(device, "name"), text(device, "devicePath"));
-        let (named, placed) = (format!("{path}.name"), format!("{path}.devicePath"));
+        let (named, placed) = (path.to("name"), path.to("devicePath"));
         errors.required(device, &path, "name");
         errors.required(device, &path, "devicePath");
         let volume = pod.volumes.get(name);
         if volume.is_none() {
-            errors.add(FieldError::not_found(named.as_str(), name));
+            errors.add(FieldError::not_found(named, name));
         }
         let a_claim =
             |volume: &&Value| volume.get("persistentVolumeClaim").or(volume.get("ephemeral")).is_some();
@@ -111,7 +109,7 @@ pub(super) fn devices(errors: &mut Errors, container: &Value, path: &str, pod: &
             (places.contains(target), &placed, target, "must not already exist as a path in volumeMounts"),
         ];
         for (_, path, value, detail) in faults.into_iter().filter(|(wrong, ..)| *wrong) {
-            errors.add(FieldError::invalid(path.as_str(), value, detail));
+            errors.add(FieldError::invalid(path, value, detail));
         }
     }
 }

@@ -4,12 +4,15 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Errors, each, gated, items, number, text};
+use super::{Errors, SPEC, each, gated, items, number, text};
 use crate::field::FieldError;
 
-pub(in crate::kinds) fn pod_update(new: &Value, old: &Value) -> Vec<FieldError> {
+pub(super) fn pod_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Errors::default();
     let (Some(now), Some(then)) = (new.get("spec"), old.get("spec")) else { return Vec::new() };
+    if now == then {
+        return Vec::new();
+    }
     for key in ["containers", "initContainers"] {
         let count = |spec: &Value| spec.get(key).and_then(Value::as_array).map_or(0, Vec::len);
         if count(now) != count(then) {
@@ -37,7 +40,7 @@ pub(in crate::kinds) fn pod_update(new: &Value, old: &Value) -> Vec<FieldError> 
 
 fn deadline_update(errors: &mut Errors, now: &Value, then: &Value) {
     const KEY: &str = "activeDeadlineSeconds";
-    let path = format!("spec.{KEY}");
+    let path = SPEC.to(KEY);
     match (number(now, KEY), number(then, KEY)) {
         (None, Some(_)) => {
             let detail = "must not update from a positive integer to nil value";
@@ -59,17 +62,17 @@ fn tolerations_update(errors: &mut Errors, now: &Value, then: &Value) {
 }
 
 /// What may not change about a toleration: all but its seconds.
-fn tolerated(toleration: &Value) -> [&str; 4] {
+pub(super) fn tolerated(toleration: &Value) -> [&str; 4] {
     ["key", "operator", "value", "effect"].map(|field| text(toleration, field))
 }
 
 fn gates_update(errors: &mut Errors, now: &Value, then: &Value) {
     let known: BTreeSet<_> = items(then, "schedulingGates").iter().map(|gate| text(gate, "name")).collect();
-    for (path, gate) in each(now, "spec", "schedulingGates") {
+    for (path, gate) in each(now, SPEC, "schedulingGates") {
         let name = text(gate, "name");
         if !known.contains(name) {
             let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
-            errors.add(FieldError::forbidden(format!("{path}.name"), detail));
+            errors.add(FieldError::forbidden(path.to("name"), detail));
         }
     }
 }

@@ -2,24 +2,24 @@
 
 use serde_json::Value;
 
-use super::{Errors, each, formats, number, text};
+use super::{Errors, Path, each, formats, number, text};
 use crate::field::FieldError;
 
 /// What containers may have that run as long as their pod. `grace`: seconds that the pod has to end.
-pub(super) fn hooks_and_probes(errors: &mut Errors, container: &Value, path: &str, grace: Option<i64>) {
+pub(super) fn hooks_and_probes(errors: &mut Errors, container: &Value, path: &Path<'_>, grace: Option<i64>) {
     for key in ["postStart", "preStop"] {
-        if let Some(value) = container.pointer(&format!("/lifecycle/{key}")) {
-            handler(errors, value, &format!("{path}.lifecycle.{key}"), grace);
+        if let Some(value) = container["lifecycle"].get(key) {
+            handler(errors, value, &path.to("lifecycle").to(key), grace);
         }
     }
     for key in ["livenessProbe", "readinessProbe", "startupProbe"] {
         if let Some(value) = container.get(key) {
-            probe(errors, value, &format!("{path}.{key}"), key == "readinessProbe");
+            probe(errors, value, &path.to(key), key == "readinessProbe");
         }
     }
 }
 
-fn probe(errors: &mut Errors, probe: &Value, path: &str, readiness: bool) {
+fn probe(errors: &mut Errors, probe: &Value, path: &Path<'_>, readiness: bool) {
     handler(errors, probe, path, None);
     for key in
         ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"]
@@ -28,7 +28,7 @@ fn probe(errors: &mut Errors, probe: &Value, path: &str, readiness: bool) {
     }
     let grace = "terminationGracePeriodSeconds";
     let mut refuse =
-        |key: &str, n: i64, detail: &str| errors.add(FieldError::invalid(format!("{path}.{key}"), n, detail));
+        |key: &str, n: i64, detail: &str| errors.add(FieldError::invalid(path.to(key), n, detail));
     if let Some(seconds) = number(probe, grace) {
         if seconds <= 0 {
             refuse(grace, seconds, "must be greater than 0");
@@ -43,11 +43,11 @@ fn probe(errors: &mut Errors, probe: &Value, path: &str, readiness: bool) {
 }
 
 /// What a probe or a lifecycle hook does: exactly one thing.
-fn handler(errors: &mut Errors, handler: &Value, path: &str, grace: Option<i64>) {
+fn handler(errors: &mut Errors, handler: &Value, path: &Path<'_>, grace: Option<i64>) {
     let mut found = false;
     for key in ["exec", "httpGet", "tcpSocket", "grpc", "sleep"] {
         let Some(action) = handler.get(key) else { continue };
-        let path = format!("{path}.{key}");
+        let path = path.to(key);
         if found {
             errors.add(FieldError::forbidden(path, "may not specify more than 1 handler type"));
             continue;
@@ -55,7 +55,7 @@ fn handler(errors: &mut Errors, handler: &Value, path: &str, grace: Option<i64>)
         found = true;
         match key {
             "exec" if action.get("command").and_then(Value::as_array).is_none_or(Vec::is_empty) => {
-                errors.add(FieldError::required(format!("{path}.command"), ""));
+                errors.add(FieldError::required(path.to("command"), ""));
             }
             "exec" => {}
             "sleep" => sleep(errors, action, &path, grace),
@@ -63,7 +63,7 @@ fn handler(errors: &mut Errors, handler: &Value, path: &str, grace: Option<i64>)
                 if key == "httpGet" {
                     errors.required(action, &path, "path");
                 }
-                errors.port_or_name(action.get("port").unwrap_or(&Value::Null), &format!("{path}.port"));
+                errors.port_or_name(action.get("port").unwrap_or(&Value::Null), &path.to("port"));
                 if key == "httpGet" {
                     http(errors, action, &path);
                 }
@@ -75,15 +75,15 @@ fn handler(errors: &mut Errors, handler: &Value, path: &str, grace: Option<i64>)
     }
 }
 
-fn http(errors: &mut Errors, action: &Value, path: &str) {
+fn http(errors: &mut Errors, action: &Value, path: &Path<'_>) {
     errors.one_of(action, path, "scheme", &["HTTP", "HTTPS"]);
     for (_, header) in each(action, path, "httpHeaders") {
         let name = text(header, "name");
-        errors.complaints(&format!("{path}.httpHeaders"), &name.into(), formats::http_header(name));
+        errors.complaints(&path.to("httpHeaders"), name, formats::http_header(name));
     }
 }
 
-fn sleep(errors: &mut Errors, action: &Value, path: &str, grace: Option<i64>) {
+fn sleep(errors: &mut Errors, action: &Value, path: &Path<'_>, grace: Option<i64>) {
     let seconds = number(action, "seconds").unwrap_or_default();
     if let Some(grace) = grace.filter(|grace| !(0..=*grace).contains(&seconds)) {
         let detail = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");

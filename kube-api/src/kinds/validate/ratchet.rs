@@ -25,16 +25,24 @@ impl Kind {
             let complaints = self.strategy.validate(&object);
             (object, complaints)
         };
-        let ((new, mut found), (old, known)) = (today(new), today(old));
-        let mut before: HashMap<_, Vec<FieldError>> = HashMap::new();
-        known.into_iter().for_each(|error| before.entry(complaint(&error)).or_default().push(error));
-        found.retain(|error| {
-            let Some(alike) = before.get_mut(&complaint(error)) else { return true };
-            let known = alike.iter().position(|known| unchanged(&new, error, &old, known));
-            known.map(|at| alike.swap_remove(at)).is_none()
-        });
-        found
+        let ((new, found), (old, known)) = (today(new), today(old));
+        beyond((&new, found), (&old, known))
     }
+}
+
+/// The complaints about a new object, less those about the old one.
+pub(super) fn beyond(
+    (new, mut found): (&Value, Vec<FieldError>),
+    (old, known): (&Value, Vec<FieldError>),
+) -> Vec<FieldError> {
+    let mut before: HashMap<_, Vec<FieldError>> = HashMap::new();
+    known.into_iter().for_each(|error| before.entry(complaint(&error)).or_default().push(error));
+    found.retain(|error| {
+        let Some(alike) = before.get_mut(&complaint(error)) else { return true };
+        let known = alike.iter().position(|known| unchanged(new, error, old, known));
+        known.map(|at| alike.swap_remove(at)).is_none()
+    });
+    found
 }
 
 /// What an error says, wherever in its lists the element stands.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use super::resources::{CONTAINER, container_resource_name, is_native, is_whole, resource_name};
-use super::{Errors, each, names, text};
+use super::{Errors, Path, each, names, text};
+use crate::admission::totals::of_containers;
 use crate::field::FieldError;
 use crate::quantity::Quantity;
 
@@ -20,12 +21,12 @@ pub(super) enum Owner<'a> {
 /// Resources that whole pods can have, besides huge pages.
 const OF_PODS: [&str; 2] = ["cpu", "memory"];
 
-pub(super) fn requirements(errors: &mut Errors, resources: &Value, path: &str, owner: &Owner<'_>) {
+pub(super) fn requirements(errors: &mut Errors, resources: &Value, path: &Path<'_>, owner: &Owner<'_>) {
     let list = |name: &str| resources.get(name).and_then(Value::as_object).filter(|list| !list.is_empty());
     let (limits, requests) = (list("limits"), list("requests"));
     for (key, list) in [("limits", limits), ("requests", requests)] {
         for (name, amount) in list.into_iter().flatten() {
-            resource(errors, name, amount, (path, key), owner);
+            resource(errors, name, amount, &path.to(key).key(name), owner);
             if key == "requests" {
                 within(errors, name, amount, limits, path);
             }
@@ -39,7 +40,7 @@ pub(super) fn requirements(errors: &mut Errors, resources: &Value, path: &str, o
         Owner::Container(claims) => devices(errors, resources, path, claims),
         Owner::Pod if resources.get("claims").is_some() => {
             let detail = "claims may not be set for Resources at pod-level";
-            errors.add(FieldError::forbidden(format!("{path}.claims"), detail));
+            errors.add(FieldError::forbidden(path.to("claims"), detail));
         }
         Owner::Pod => {}
     }
@@ -54,35 +55,43 @@ fn quantity(value: &Value) -> Option<Quantity> {
 }
 
 /// A resource that there is, and an amount that there can be of it.
-fn resource(errors: &mut Errors, name: &str, value: &Value, (path, list): (&str, &str), owner: &Owner<'_>) {
-    let here = || format!("{path}.{list}[{name}]");
+fn resource(errors: &mut Errors, name: &str, value: &Value, path: &Path<'_>, owner: &Owner<'_>) {
     match owner {
         // Nearly every name is one of these.
         Owner::Container(_) if CONTAINER.contains(&name) => {}
-        Owner::Container(_) => container_resource_name(errors, name, &here()),
+        Owner::Container(_) => container_resource_name(errors, name, path),
         Owner::Pod if OF_PODS.contains(&name) || is_huge(name) => {}
         Owner::Pod => {
-            resource_name(errors, name, &here());
-            errors.add(FieldError::not_supported(here(), name, &["cpu", "hugepages-", "memory"]));
+            let before = errors.0.len();
+            resource_name(errors, name, path);
+            if errors.0.len() == before {
+                errors.supported(path, name, &["cpu", "hugepages-", "memory"]);
+            }
         }
     }
     let Some(amount) = quantity(value) else { return };
     if amount.nanos() < 0 {
         let detail = "must be greater than or equal to 0";
-        errors.add(FieldError::invalid(here(), amount.to_string(), detail));
+        errors.add(FieldError::invalid(path, amount.to_string(), detail));
     }
     if amount.is_fractional() && is_whole(name) {
-        errors.add(FieldError::invalid(here(), amount.to_string(), "must be an integer"));
+        errors.add(FieldError::invalid(path, amount.to_string(), "must be an integer"));
     }
     let page = name.strip_prefix("hugepages-").and_then(|size| size.parse::<Quantity>().ok());
     if page.is_some_and(|page| page.nanos() <= 0 || amount.nanos() % page.nanos() != 0) {
         let detail = format!("{amount} is not positive integer multiple of {name}");
-        errors.add(FieldError::invalid(here(), amount.to_string(), detail));
+        errors.add(FieldError::invalid(path, amount.to_string(), detail));
     }
 }
 
 /// No more is asked for than there may be; of what cannot be shared it is the same.
-fn within(errors: &mut Errors, name: &str, value: &Value, limits: Option<&Map<String, Value>>, path: &str) {
+fn within(
+    errors: &mut Errors,
+    name: &str,
+    value: &Value,
+    limits: Option<&Map<String, Value>>,
+    path: &Path<'_>,
+) {
     let exact = !is_native(name) || is_huge(name);
     let Some(asked) = quantity(value) else { return };
     let how = match limits.and_then(|limits| limits.get(name)).map(quantity) {
@@ -90,19 +99,19 @@ fn within(errors: &mut Errors, name: &str, value: &Value, limits: Option<&Map<St
         Some(Some(limit)) if asked > limit => format!("less than or equal to {name} limit of {limit}"),
         None if exact => {
             let detail = "Limit must be set for non overcommitable resources";
-            errors.add(FieldError::required(format!("{path}.limits"), detail));
+            errors.add(FieldError::required(path.to("limits"), detail));
             return;
         }
         _ => return,
     };
-    errors.add(FieldError::invalid(format!("{path}.requests"), asked.to_string(), format!("must be {how}")));
+    errors.add(FieldError::invalid(path.to("requests"), asked.to_string(), format!("must be {how}")));
 }
 
 /// More names than pods have are not listed, since every complaint lists them.
 const LISTED: usize = 16;
 
 /// Claims that the container uses; each, or each request of it, once.
-fn devices(errors: &mut Errors, resources: &Value, path: &str, claims: &BTreeSet<&str>) {
+fn devices(errors: &mut Errors, resources: &Value, path: &Path<'_>, claims: &BTreeSet<&str>) {
     let mut used: BTreeSet<(&str, &str)> = BTreeSet::new();
     for (path, claim) in each(resources, path, "claims") {
         let (name, request) = (text(claim, "name"), text(claim, "request"));
@@ -118,7 +127,7 @@ fn devices(errors: &mut Errors, resources: &Value, path: &str, claims: &BTreeSet
         if whole || used.contains(&(name, request)) || (part && request.is_empty()) {
             let whole = whole || request.is_empty();
             let key = if whole { name.to_owned() } else { format!("{name}/{request}") };
-            errors.add(FieldError::duplicate(path.as_str(), key));
+            errors.add(FieldError::duplicate(path, key));
         }
         used.insert((name, request));
         if !claims.contains(name) {
@@ -128,6 +137,29 @@ fn devices(errors: &mut Errors, resources: &Value, path: &str, claims: &BTreeSet
             let known = if claims.is_empty() { " which is empty".to_owned() } else { format!(": {listed}") };
             error.detail = format!("must be one of the names in pod.spec.resourceClaims{known}");
             errors.add(error);
+        }
+    }
+}
+
+/// What a pod has as a whole is enough for its containers.
+pub(super) fn covers_containers(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+    let whole = |list: &str, name: &str| quantity(&spec["resources"][list][name]);
+    for list in ["requests", "limits"] {
+        for (name, sum) in
+            of_containers(spec, list).into_iter().filter(|(name, _)| list == "requests" || is_huge(name))
+        {
+            let Some(own) = whole(list, &name).filter(|own| *own < sum) else { continue };
+            let why = format!("must be greater than or equal to aggregate container {list} of {sum}");
+            errors.add(FieldError::invalid(path.to(list).key(&name), own.to_string(), why));
+        }
+    }
+    for (path, container) in each(spec, path, "containers") {
+        for (name, limit) in container["resources"]["limits"].as_object().into_iter().flatten() {
+            let Some(own) = whole("limits", name).filter(|own| Some(*own) < quantity(limit)) else {
+                continue;
+            };
+            let why = format!("must be less than or equal to pod limits of {own}");
+            errors.add(FieldError::invalid(format!("{path}[{name}].limits"), limit.clone(), why));
         }
     }
 }

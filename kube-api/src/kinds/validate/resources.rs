@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Errors, each, text};
+use super::{Errors, Path, Reach, SPEC, each, names, text};
 use crate::field::FieldError;
-use crate::kinds::names;
 use crate::quantity::Quantity;
 
 pub(super) const CONTAINER: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
@@ -56,17 +55,17 @@ pub(super) fn is_whole(name: &str) -> bool {
 }
 
 /// The name of any resource.
-pub(super) fn resource_name(errors: &mut Errors, name: &str, path: &str) {
+pub(super) fn resource_name(errors: &mut Errors, name: &str, path: &Path<'_>) {
     let complaints = names::label_key(name);
     if complaints.is_empty() && !name.contains('/') && !is_quota(name) && name != "storage" {
         let detail = "must be a standard resource type or fully qualified";
         errors.add(FieldError::invalid(path, name, detail));
     }
-    errors.complaints(path, &name.into(), complaints);
+    errors.complaints(path, name, complaints);
 }
 
 /// The name of a resource that containers can have.
-pub(super) fn container_resource_name(errors: &mut Errors, name: &str, path: &str) {
+pub(super) fn container_resource_name(errors: &mut Errors, name: &str, path: &Path<'_>) {
     resource_name(errors, name, path);
     if !name.contains('/') {
         if !CONTAINER.contains(&name) && !name.starts_with("hugepages-") {
@@ -77,20 +76,20 @@ pub(super) fn container_resource_name(errors: &mut Errors, name: &str, path: &st
     }
 }
 
-pub(in crate::kinds) fn limit_range(object: &Value) -> Vec<FieldError> {
+pub(super) fn limit_range(object: &Value) -> Vec<FieldError> {
     let mut errors = Errors::default();
     let mut seen = BTreeSet::new();
-    for (path, limit) in each(object.get("spec").unwrap_or(&Value::Null), "spec", "limits") {
+    for (path, limit) in each(&object["spec"], SPEC, "limits") {
         let kind = text(limit, "type");
-        limit_type(&mut errors, kind, &format!("{path}.type"));
+        limit_type(&mut errors, kind, &path.to("type"));
         if !seen.insert(kind) {
-            errors.add(FieldError::duplicate(format!("{path}.type"), kind));
+            errors.add(FieldError::duplicate(path.to("type"), kind));
         }
         let lists = lists(&mut errors, limit, kind, &path);
-        let bounded = |list: &str| limit.pointer(&format!("/{list}/storage")).is_some();
+        let bounded = |list: &str| limit.at(&format!("/{list}/storage")).is_some();
         if kind == "PersistentVolumeClaim" && !bounded("min") && !bounded("max") {
             let detail = "either minimum or maximum storage value is required, but neither was provided";
-            errors.add(FieldError::required(format!("{path}.limits"), detail));
+            errors.add(FieldError::required(path.to("limits"), detail));
         }
         let names: BTreeSet<_> = lists.values().flat_map(BTreeMap::keys).copied().collect();
         for name in names {
@@ -101,14 +100,14 @@ pub(in crate::kinds) fn limit_range(object: &Value) -> Vec<FieldError> {
     errors.0
 }
 
-fn limit_type(errors: &mut Errors, kind: &str, path: &str) {
+fn limit_type(errors: &mut Errors, kind: &str, path: &Path<'_>) {
     let complaints = names::label_key(kind);
     let standard = ["Pod", "Container", "PersistentVolumeClaim"];
     if complaints.is_empty() && !kind.contains('/') && !standard.contains(&kind) {
         let detail = "must be a standard limit type or fully qualified";
         errors.add(FieldError::invalid(path, kind, detail));
     }
-    errors.complaints(path, &kind.into(), complaints);
+    errors.complaints(path, kind, complaints);
 }
 
 /// The amounts of an item by list and resource.
@@ -116,7 +115,7 @@ fn lists<'v>(
     errors: &mut Errors,
     limit: &'v Value,
     kind: &str,
-    path: &str,
+    path: &Path<'_>,
 ) -> BTreeMap<&'static str, BTreeMap<&'v str, Quantity>> {
     let mut found = BTreeMap::new();
     for list in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
@@ -125,11 +124,11 @@ fn lists<'v>(
         };
         if kind == "Pod" && list.starts_with("default") {
             let detail = "may not be specified when `type` is 'Pod'";
-            errors.add(FieldError::forbidden(format!("{path}.{list}"), detail));
+            errors.add(FieldError::forbidden(path.to(list), detail));
             continue;
         }
         for name in amounts.keys() {
-            let path = format!("{path}.{list}[{name}]");
+            let path = path.to(list).key(name);
             match kind {
                 "Pod" | "Container" => container_resource_name(errors, name, &path),
                 _ => resource_name(errors, name, &path),
@@ -146,7 +145,7 @@ fn lists<'v>(
 /// What an item says about one resource.
 struct Limit<'a> {
     name: &'a str,
-    path: &'a str,
+    path: &'a Path<'a>,
     /// The amount in one of the lists.
     of: &'a dyn Fn(&str) -> Option<Quantity>,
 }

@@ -2,32 +2,32 @@
 
 use serde_json::Value;
 
-use super::{Errors, each, items, text};
+use super::{Errors, Path, each, has, items, text};
 use crate::field::FieldError;
 
 const RULES: &str = "restartPolicyRules";
 const MAX_RULES: usize = 20;
 const MAX_CODES: usize = 255;
 
-pub(super) fn rules(errors: &mut Errors, container: &Value, path: &str) {
+pub(super) fn rules(errors: &mut Errors, container: &Value, path: &Path<'_>) {
     let count = items(container, RULES).len();
-    if count > 0 && text(container, "restartPolicy").is_empty() {
+    if count > 0 && !has(container, "restartPolicy") {
         let detail = "must specify restartPolicy when restart rules are used";
-        errors.add(FieldError::required(format!("{path}.restartPolicy"), detail));
+        errors.add(FieldError::required(path.to("restartPolicy"), detail));
     }
     if count > MAX_RULES {
-        errors.add(FieldError::too_long(format!("{path}.{RULES}"), MAX_RULES));
+        errors.add(FieldError::too_long(path.to(RULES), MAX_RULES));
     }
     for (path, rule) in each(container, path, RULES) {
         // `RestartAllContainers` belongs to a feature that upstream has turned off.
-        errors.one_of(rule, &path, "action", &["Restart"]);
-        let at = format!("{path}.exitCodes");
+        errors.one_of_if_given(rule, &path, "action", &["Restart"]);
+        let at = path.to("exitCodes");
         match rule.get("exitCodes") {
             None => errors.add(FieldError::required(at, "must be specified")),
             Some(codes) => {
-                errors.one_of(codes, &at, "operator", &["In", "NotIn"]);
+                errors.one_of_if_given(codes, &at, "operator", &["In", "NotIn"]);
                 if items(codes, "values").len() > MAX_CODES {
-                    errors.add(FieldError::too_long(format!("{at}.values"), MAX_CODES));
+                    errors.add(FieldError::too_long(at.to("values"), MAX_CODES));
                 }
             }
         }
@@ -35,13 +35,13 @@ pub(super) fn rules(errors: &mut Errors, container: &Value, path: &str) {
 }
 
 /// An init container has them only while it is one that ends.
-pub(super) fn rules_of_init(errors: &mut Errors, container: &Value, path: &str) {
+pub(super) fn rules_of_init(errors: &mut Errors, container: &Value, path: &Path<'_>) {
     match text(container, "restartPolicy") {
         "" => {}
         "Always" if items(container, RULES).is_empty() => {}
         "Always" => {
             let detail = "restartPolicyRules are not allowed for init containers with restart policy Always";
-            errors.add(FieldError::forbidden(format!("{path}.{RULES}"), detail));
+            errors.add(FieldError::forbidden(path.to(RULES), detail));
         }
         _ => rules(errors, container, path),
     }

@@ -5,23 +5,40 @@ use std::sync::LazyLock;
 use jiff::tz::TimeZoneDatabase;
 use serde_json::Value;
 
-use super::{Errors, text};
+use super::check::Check::{Format, Invalid, Named, NotNegative, OneOf, With};
+use super::{Errors, Line, Path, formats, is_true, job};
 use crate::field::FieldError;
 
-static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
+pub(super) const CRON_JOB: &[Line] = &[
+    ("spec!.schedule", Named(schedule)),
+    ("spec.startingDeadlineSeconds", NotNegative),
+    ("spec", With(|errors, spec, _| time_zone(errors, spec))),
+    ("spec.concurrencyPolicy", OneOf(&["Allow", "Forbid", "Replace"])),
+    ("spec.jobTemplate.spec", With(job::job_spec)),
+    ("spec.jobTemplate.spec.selector", Invalid("`selector` will be auto-generated")),
+    ("spec.jobTemplate.spec", With(not_manual)),
+    ("spec.successfulJobsHistoryLimit|failedJobsHistoryLimit", NotNegative),
+    // With a time behind it, it must still be the name of a job.
+    (
+        "metadata.name",
+        Format(|name| formats::complaint(name.len() <= 52, "must be no more than 52 characters")),
+    ),
+];
 
-pub(super) fn schedule(errors: &mut Errors, spec: &Value) {
-    let (path, given) = ("spec.schedule", text(spec, "schedule"));
-    if let Err(detail) = parse(given) {
-        errors.add(FieldError::invalid(path, given, detail));
-    }
-    if given.contains("TZ") {
-        let detail = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
-        errors.add(FieldError::invalid(path, given, detail));
+fn not_manual(errors: &mut Errors, job: &Value, path: &Path<'_>) {
+    if is_true(job, "manualSelector") {
+        errors.add(FieldError::not_supported(path.to("manualSelector"), true, &["nil", "false"]));
     }
 }
 
-pub(super) fn time_zone(errors: &mut Errors, spec: &Value) {
+static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
+
+fn schedule(given: &str) -> Vec<String> {
+    let why = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
+    parse(given).err().into_iter().chain(formats::complaint(!given.contains("TZ"), why)).collect()
+}
+
+fn time_zone(errors: &mut Errors, spec: &Value) {
     let Some(zone) = spec.get("timeZone").and_then(Value::as_str) else { return };
     let detail = if zone.is_empty() {
         "timeZone must be nil or non-empty string".to_owned()

@@ -5,12 +5,11 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use super::checks::{Check, Checks};
-use super::{Errors, each, formats, is_true, text, windows};
+use super::{Check, Checks, Errors, Path, Reach, each, formats, is_true, text, windows};
 use crate::field::FieldError;
 
 const MAX_ID: i64 = i32::MAX as i64;
-const ID: Check = Check::Within(0, MAX_ID);
+pub(super) const ID: Check = Check::Within(0, MAX_ID);
 const PROFILES: &[&str] = &["Localhost", "RuntimeDefault", "Unconfined"];
 
 static IDS: LazyLock<Checks> = LazyLock::new(|| {
@@ -38,13 +37,13 @@ static CONTAINER: LazyLock<Checks> = LazyLock::new(|| {
 });
 
 /// The security context of a pod's specification, which lies at `path`.
-pub(super) fn pod(errors: &mut Errors, spec: &Value, path: &str) {
-    let Some(context) = spec.get("securityContext").filter(|context| !is_empty(context)) else { return };
-    let path = format!("{path}.securityContext");
+pub(super) fn pod(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+    let context = &spec["securityContext"];
+    let path = path.to("securityContext");
     IDS.apply(errors, context, &path);
     if is_true(spec, "shareProcessNamespace") && is_true(spec, "hostPID") {
         let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
-        errors.add(FieldError::invalid(format!("{path}.shareProcessNamespace"), true, detail));
+        errors.add(FieldError::invalid(path.to("shareProcessNamespace"), true, detail));
     }
     sysctls(errors, spec, context, &path);
     POLICIES.apply(errors, context, &path);
@@ -55,25 +54,25 @@ fn is_empty(context: &Value) -> bool {
 }
 
 /// The security context of one container. `host_users`: it has the node's users, and not its own.
-pub(super) fn container(errors: &mut Errors, container: &Value, path: &str, host_users: bool) {
+pub(super) fn container(errors: &mut Errors, container: &Value, path: &Path<'_>, host_users: bool) {
     let Some(context) = container.get("securityContext").filter(|context| !is_empty(context)) else { return };
-    let path = format!("{path}.securityContext");
+    let path = path.to("securityContext");
     CONTAINER.apply(errors, context, &path);
     if host_users && text(context, "procMount") == "Unmasked" {
         let detail = "`hostUsers` must be false to use `Unmasked`";
-        errors.add(FieldError::invalid(format!("{path}.procMount"), "Unmasked", detail));
+        errors.add(FieldError::invalid(path.to("procMount"), "Unmasked", detail));
     }
     if context.get("allowPrivilegeEscalation") != Some(&Value::Bool(false)) {
         return;
     }
     let mut refuse = |what: &str| {
         let detail = format!("cannot set `allowPrivilegeEscalation` to false and {what}");
-        errors.add(FieldError::invalid_struct(path.as_str(), &CONTEXT, context, &detail));
+        errors.add(FieldError::invalid_struct(path, &CONTEXT, context, &detail));
     };
     if is_true(context, "privileged") {
         refuse("`privileged` to true");
     }
-    let added = context.pointer("/capabilities/add").and_then(Value::as_array).into_iter().flatten();
+    let added = context.at("/capabilities/add").and_then(Value::as_array).into_iter().flatten();
     added.filter(|name| *name == "CAP_SYS_ADMIN").for_each(|_| refuse("`capabilities.Add` CAP_SYS_ADMIN"));
 }
 
@@ -93,8 +92,8 @@ const CONTEXT: [&str; 12] = [
     "appArmorProfile",
 ];
 
-fn seccomp(errors: &mut Errors, profile: &Value, path: &str) {
-    let at = format!("{path}.localhostProfile");
+fn seccomp(errors: &mut Errors, profile: &Value, path: &Path<'_>) {
+    let at = path.to("localhostProfile");
     profile_type(errors, profile, path, "seccompProfile");
     match (text(profile, "type"), profile.get("localhostProfile")) {
         ("Localhost", None) => {
@@ -111,9 +110,9 @@ fn seccomp(errors: &mut Errors, profile: &Value, path: &str) {
     }
 }
 
-fn app_armor(errors: &mut Errors, profile: &Value, path: &str) {
+fn app_armor(errors: &mut Errors, profile: &Value, path: &Path<'_>) {
     const MAX: usize = 4095;
-    let at = format!("{path}.localhostProfile");
+    let at = path.to("localhostProfile");
     profile_type(errors, profile, path, "appArmorProfile");
     let name = profile.get("localhostProfile").and_then(Value::as_str);
     match (text(profile, "type"), name) {
@@ -123,7 +122,7 @@ fn app_armor(errors: &mut Errors, profile: &Value, path: &str) {
         ("Localhost", Some(name)) => {
             if name.trim() != name {
                 let detail = "must not be padded with whitespace";
-                errors.add(FieldError::invalid(at.as_str(), name, detail));
+                errors.add(FieldError::invalid(at, name, detail));
             }
             if name.len() > MAX {
                 errors.add(FieldError::too_long(at, MAX));
@@ -136,9 +135,9 @@ fn app_armor(errors: &mut Errors, profile: &Value, path: &str) {
     }
 }
 
-fn profile_type(errors: &mut Errors, profile: &Value, path: &str, field: &str) {
+fn profile_type(errors: &mut Errors, profile: &Value, path: &Path<'_>, field: &str) {
     let ty = text(profile, "type");
-    let path = format!("{path}.type");
+    let path = path.to("type");
     if ty.is_empty() {
         errors.add(FieldError::required(path, format!("type is required when {field} is set")));
     } else if !PROFILES.contains(&ty) {
@@ -149,18 +148,18 @@ fn profile_type(errors: &mut Errors, profile: &Value, path: &str, field: &str) {
 const MAX_SYSCTL: usize = 253;
 const SYSCTL: &str = r"^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
 
-fn sysctls(errors: &mut Errors, spec: &Value, context: &Value, path: &str) {
+fn sysctls(errors: &mut Errors, spec: &Value, context: &Value, path: &Path<'_>) {
     let (host_network, host_ipc) = (is_true(spec, "hostNetwork"), is_true(spec, "hostIPC"));
     let mut seen = BTreeSet::new();
     for (path, sysctl) in each(context, path, "sysctls") {
-        let (name, path) = (text(sysctl, "name"), format!("{path}.name"));
+        let (name, path) = (text(sysctl, "name"), path.to("name"));
         if name.is_empty() {
-            errors.add(FieldError::required(path.as_str(), ""));
+            errors.add(FieldError::required(path, ""));
         } else if !is_sysctl(name) {
             let detail = format!("must have at most {MAX_SYSCTL} characters and match regex {SYSCTL}");
-            errors.add(FieldError::invalid(path.as_str(), name, detail));
+            errors.add(FieldError::invalid(path, name, detail));
         } else if !seen.insert(name) {
-            errors.add(FieldError::duplicate(path.as_str(), name));
+            errors.add(FieldError::duplicate(path, name));
         }
         let shared = match namespace(name) {
             Some(Namespace::Network) if host_network => "hostNetwork",
@@ -216,20 +215,20 @@ fn namespace(name: &str) -> Option<Namespace> {
 }
 
 /// With users of its own a pod shares none of the node's other namespaces.
-pub(super) fn own_users(errors: &mut Errors, spec: &Value, path: &str) {
+pub(super) fn own_users(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     if spec.get("hostUsers") != Some(&Value::Bool(false)) {
         return;
     }
     let detail = "when `hostUsers` is false";
     for (field, named) in [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")] {
         if is_true(spec, field) {
-            errors.add(FieldError::forbidden(format!("{path}.{named}"), detail));
+            errors.add(FieldError::forbidden(path.to(named), detail));
         }
     }
     for list in ["initContainers", "containers", "ephemeralContainers"] {
         for (path, container) in each(spec, path, list) {
             if each(container, &path, "volumeDevices").next().is_some() {
-                errors.add(FieldError::forbidden(format!("{path}.volumeDevices"), detail));
+                errors.add(FieldError::forbidden(path.to("volumeDevices"), detail));
             }
         }
     }

@@ -2,19 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::check::Check::{Object, Update};
 use super::endpoints::special_address;
-use super::{Errors, PROTOCOLS, each, formats, items, number, text};
+use super::{Errors, Line, PROTOCOLS, Path, Reach, SPEC, each, formats, has, items, names, number, text};
 use crate::allocate::needs;
 use crate::field::FieldError;
-use crate::kinds::{metadata, names};
+use crate::kinds::metadata;
 
 const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
 const HEALTH_CHECK: &str = "healthCheckNodePort";
 const POLICIES: &[&str] = &["Cluster", "Local"];
 
-pub(in crate::kinds) fn service(object: &Value) -> Vec<FieldError> {
+pub(super) const SERVICE: &[Line] = &[("", Object(service)), ("", Update(service_update))];
+
+fn service(object: &Value) -> Vec<FieldError> {
     let mut errors = Errors::default();
     let spec = object.get("spec").unwrap_or(&Value::Null);
     let headless = text(spec, "clusterIP") == "None";
@@ -26,19 +29,19 @@ pub(in crate::kinds) fn service(object: &Value) -> Vec<FieldError> {
     of_type(&mut errors, spec, ty, headless);
     ports(&mut errors, spec);
     errors.0.extend(metadata::labels(spec.get("selector"), "spec.selector"));
-    errors.one_of(spec, "spec", "sessionAffinity", &["ClientIP", "None"]);
+    errors.one_of(spec, SPEC, "sessionAffinity", &["ClientIP", "None"]);
     affinity_timeout(&mut errors, spec);
     cluster_addresses(&mut errors, spec);
-    for (path, address) in each(spec, "spec", "externalIPs") {
+    for (path, address) in each(spec, SPEC, "externalIPs") {
         special_address(&mut errors, address.as_str().unwrap_or_default(), &path);
     }
-    errors.one_of(spec, "spec", "type", TYPES);
+    errors.one_of(spec, SPEC, "type", TYPES);
     node_ports(&mut errors, spec, ty);
     of_balancer(&mut errors, spec);
     external_policy(&mut errors, spec);
-    errors.one_of_if_given(spec, "spec", "internalTrafficPolicy", POLICIES);
+    errors.one_of_if_given(spec, SPEC, "internalTrafficPolicy", POLICIES);
     let distributions = &["PreferClose", "PreferSameZone", "PreferSameNode"];
-    errors.one_of_if_given(spec, "spec", "trafficDistribution", distributions);
+    errors.one_of_if_given(spec, SPEC, "trafficDistribution", distributions);
     errors.0
 }
 
@@ -58,11 +61,11 @@ fn of_balancer(errors: &mut Errors, spec: &Value) {
     }
     for (at, range) in items(spec, "loadBalancerSourceRanges").iter().enumerate() {
         let text = range.as_str().unwrap_or_default().trim();
-        errors.complaints(&format!("spec.{ranges}[{at}]"), &text.into(), formats::cidr(text));
+        errors.complaints(&SPEC.to(ranges).item(at), text, formats::cidr(text));
     }
     let class = text(spec, "loadBalancerClass");
-    if !class.is_empty() && needs::balancer(spec) {
-        errors.format("spec", "loadBalancerClass", class, names::label_key);
+    if has(spec, "loadBalancerClass") && needs::balancer(spec) {
+        errors.format(SPEC, "loadBalancerClass", class, names::label_key);
     }
 }
 
@@ -70,14 +73,14 @@ fn of_balancer(errors: &mut Errors, spec: &Value) {
 fn external_policy(errors: &mut Errors, spec: &Value) {
     let policy = text(spec, "externalTrafficPolicy");
     if needs::external_policy(spec) {
-        errors.one_of(spec, "spec", "externalTrafficPolicy", POLICIES);
+        errors.one_of(spec, SPEC, "externalTrafficPolicy", POLICIES);
     } else if !policy.is_empty() {
         let detail = "may only be set for externally-accessible services";
         errors.add(FieldError::invalid("spec.externalTrafficPolicy", policy, detail));
     }
     let Some(port) = number(spec, HEALTH_CHECK).filter(|port| *port != 0) else { return };
     if needs::health_check(spec) {
-        errors.port("spec", HEALTH_CHECK, port);
+        errors.port(SPEC, HEALTH_CHECK, port);
     } else {
         let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
         errors.add(FieldError::invalid(format!("spec.{HEALTH_CHECK}"), port, detail));
@@ -99,40 +102,40 @@ fn of_type(errors: &mut Errors, spec: &Value, ty: &str, headless: bool) {
         }
     }
     let name = text(spec, "externalName");
-    if errors.required(spec, "spec", "externalName") {
+    if errors.required(spec, SPEC, "externalName") {
         let complaints = names::dns1123_subdomain(name.strip_suffix('.').unwrap_or(name));
-        errors.complaints("spec.externalName", &name.into(), complaints);
+        errors.complaints(&Path::new("spec.externalName"), name, complaints);
     }
 }
 
 fn ports(errors: &mut Errors, spec: &Value) {
     let many = spec.get("ports").and_then(Value::as_array).is_some_and(|p| p.len() > 1);
     let mut seen = BTreeSet::new();
-    for (path, port) in each(spec, "spec", "ports") {
+    for (path, port) in each(spec, SPEC, "ports") {
         let name = text(port, "name");
         if name.is_empty() {
             if many {
-                errors.add(FieldError::required(format!("{path}.name"), ""));
+                errors.add(FieldError::required(path.to("name"), ""));
             }
         } else {
-            errors.complaints(&format!("{path}.name"), &name.into(), names::dns1123_label(name));
+            errors.complaints(&path.to("name"), name, names::dns1123_label(name));
             if !seen.insert(name) {
-                errors.add(FieldError::duplicate(format!("{path}.name"), name));
+                errors.add(FieldError::duplicate(path.to("name"), name));
             }
         }
         let n = number(port, "port").unwrap_or_default();
-        errors.complaints(&format!("{path}.port"), &n.into(), names::port_number(n));
+        errors.complaints(&path.to("port"), n, names::port_number(n));
         errors.one_of(port, &path, "protocol", PROTOCOLS);
-        errors.port_or_name(port.get("targetPort").unwrap_or(&Value::Null), &format!("{path}.targetPort"));
+        errors.port_or_name(port.get("targetPort").unwrap_or(&Value::Null), &path.to("targetPort"));
         let protocol = text(port, "appProtocol");
-        if !protocol.is_empty() {
-            errors.complaints(&format!("{path}.appProtocol"), &protocol.into(), names::label_key(protocol));
+        if has(port, "appProtocol") {
+            errors.complaints(&path.to("appProtocol"), protocol, names::label_key(protocol));
         }
     }
 }
 
 fn affinity_timeout(errors: &mut Errors, spec: &Value) {
-    let timeout = spec.pointer("/sessionAffinityConfig/clientIP/timeoutSeconds").and_then(Value::as_i64);
+    let timeout = spec.at("/sessionAffinityConfig/clientIP/timeoutSeconds").and_then(Value::as_i64);
     if let Some(timeout) = timeout.filter(|t| !(1..=86_400).contains(t)) {
         let path = "spec.sessionAffinityConfig.clientIP.timeoutSeconds";
         errors.add(FieldError::invalid(path, timeout, "must be greater than 0 and less than 86400"));
@@ -160,18 +163,18 @@ fn cluster_addresses(errors: &mut Errors, spec: &Value) {
         refuse("may only hold up to 2 values");
     }
     let mut seen = BTreeSet::new();
-    for (path, family) in each(spec, "spec", "ipFamilies") {
+    for (path, family) in each(spec, SPEC, "ipFamilies") {
         let family = family.as_str().unwrap_or_default();
         if !["IPv4", "IPv6"].contains(&family) {
-            errors.add(FieldError::not_supported(path.as_str(), family, &["IPv4", "IPv6"]));
+            errors.add(FieldError::not_supported(path, family, &["IPv4", "IPv6"]));
         }
         if !seen.insert(family) {
             errors.add(FieldError::duplicate(path, family));
         }
     }
     let policies = &["PreferDualStack", "RequireDualStack", "SingleStack"];
-    errors.one_of_if_given(spec, "spec", "ipFamilyPolicy", policies);
-    for (path, value) in each(spec, "spec", "clusterIPs").filter(|(_, value)| *value != "None") {
+    errors.one_of_if_given(spec, SPEC, "ipFamilyPolicy", policies);
+    for (path, value) in each(spec, SPEC, "clusterIPs").filter(|(_, value)| *value != "None") {
         errors.complaints(&path, value, formats::ip(value.as_str().unwrap_or_default()));
     }
 }
@@ -179,27 +182,30 @@ fn cluster_addresses(errors: &mut Errors, spec: &Value) {
 fn node_ports(errors: &mut Errors, spec: &Value, ty: &str) {
     let (mut nodes, mut taken) = (BTreeSet::new(), BTreeSet::new());
     let mut duplicates = Vec::new();
-    for (path, port) in each(spec, "spec", "ports") {
+    for (path, port) in each(spec, SPEC, "ports") {
         let protocol = text(port, "protocol");
         if let Some(node) = number(port, "nodePort").filter(|p| *p != 0) {
             if ty == "ClusterIP" {
                 let detail = "may not be used when `type` is 'ClusterIP'";
-                errors.add(FieldError::forbidden(format!("{path}.nodePort"), detail));
+                errors.add(FieldError::forbidden(path.to("nodePort"), detail));
             }
             if !nodes.insert((protocol, node)) {
-                errors.add(FieldError::duplicate(format!("{path}.nodePort"), node));
+                errors.add(FieldError::duplicate(path.to("nodePort"), node));
             }
         }
         let number = number(port, "port").unwrap_or_default();
         if !taken.insert((protocol, number)) {
-            duplicates.push(FieldError::duplicate(path, json!({"port": number, "protocol": protocol})));
+            let detail = format!(
+                r#"{{"Name":"","Protocol":{protocol:?},"AppProtocol":null,"Port":{number},"TargetPort":0,"NodePort":0}}"#
+            );
+            duplicates.push(FieldError { value: None, detail, ..FieldError::duplicate(path, "") });
         }
     }
     errors.0.extend(duplicates);
 }
 
 /// Addresses stay as long as the service has any, and so does what a load balancer was made with.
-pub(in crate::kinds) fn service_update(new: &Value, old: &Value) -> Vec<FieldError> {
+fn service_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Errors::default();
     let nothing = Value::Null;
     let (now, then) = (new.get("spec").unwrap_or(&nothing), old.get("spec").unwrap_or(&nothing));

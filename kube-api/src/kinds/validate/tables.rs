@@ -1,81 +1,132 @@
-//! The checks of kinds that need no more than a table.
+//! Which kind has which checks.
 
-use super::access::{CLUSTER_ROLE, CLUSTER_ROLE_BINDING, ROLE, ROLE_BINDING};
-use super::autoscaler::AUTOSCALER;
-use super::checks::Check::{AtLeast, Format, Known, NotNegative, OneOf, Required, With};
-use super::checks::{Checks, Line};
-use super::network::{INGRESS, INGRESS_CLASS, NETWORK_POLICY};
-use super::{certificate, classes, cluster_network, flow, formats, names, registration};
+use serde_json::Value;
 
-const STORAGE_CLASS: &[Line] = &[
-    ("provisioner", Required("")),
-    ("provisioner", Format(formats::caseless_name)),
-    ("reclaimPolicy", Known(&["Delete", "Retain"])),
-    ("volumeBindingMode", OneOf(&["Immediate", "WaitForFirstConsumer"])),
-    ("allowedTopologies[].matchLabelExpressions[].values", Required("")),
-    ("allowedTopologies[].matchLabelExpressions[].key", Format(names::label_key)),
+use super::check::Check::{Object, Text, Update, With};
+use super::{
+    Checks, Line, access, allocation, autoscaler, balancer, certificate, claim, classes, cluster_network,
+    device, device_slice, endpoints, event, flow, job, job_status, network, network_policy, node, object,
+    persistent, pod, pod_status, quota, ratchet, registration, resources, schedule, service, stateful,
+    status, storage, workload,
+};
+use crate::custom::check::{validate, validate_update};
+use crate::field::FieldError;
+
+/// The first word of the group, the kind, its lines, and those for updates of its status.
+#[rustfmt::skip]
+const KINDS: &[(&str, &str, &[Line], &[Line])] = &[
+    ("", "ConfigMap", object::CONFIG_MAP, &[]),
+    ("", "Endpoints", endpoints::ENDPOINTS, &[]),
+    ("", "Event", event::COUNTED, &[]),
+    ("", "LimitRange", &[("", Object(resources::limit_range))], &[]),
+    ("", "Namespace", object::NAMESPACE, status::NAMESPACE),
+    ("", "Node", node::NODE, node::STATUS),
+    ("", "PersistentVolume", persistent::VOLUME, &[]),
+    ("", "PersistentVolumeClaim", claim::CLAIM, status::CLAIM),
+    ("", "Pod", pod::POD, pod_status::STATUS),
+    ("", "PodTemplate", &[("template", With(pod::lone_template))], &[]),
+    ("", "ReplicationController", &[("", Object(workload::replication_controller))], status::REPLICA_SET),
+    ("", "ResourceQuota", quota::QUOTA, quota::STATUS),
+    ("", "Secret", object::SECRET, &[]),
+    ("", "Service", service::SERVICE, balancer::SERVICE),
+    ("admissionregistration", "MutatingAdmissionPolicy", registration::MUTATING_POLICY, &[]),
+    ("admissionregistration", "MutatingAdmissionPolicyBinding", registration::MUTATING_BINDING, &[]),
+    ("admissionregistration", "MutatingWebhookConfiguration", registration::WEBHOOKS, &[]),
+    ("admissionregistration", "ValidatingAdmissionPolicy", registration::POLICY, status::POLICY),
+    ("admissionregistration", "ValidatingAdmissionPolicyBinding", registration::BINDING, &[]),
+    ("admissionregistration", "ValidatingWebhookConfiguration", registration::WEBHOOKS, &[]),
+    ("apiextensions", "CustomResourceDefinition", &[("", Object(validate)), ("", Update(validate_update))], &[]),
+    ("apiregistration", "APIService", cluster_network::API_SERVICE, status::API_SERVICE),
+    ("apps", "ControllerRevision", object::REVISION, &[]),
+    ("apps", "DaemonSet", workload::DAEMON_SET, status::DAEMON_SET),
+    ("apps", "Deployment", workload::DEPLOYMENT, status::DEPLOYMENT),
+    ("apps", "ReplicaSet", workload::REPLICA_SET, status::REPLICA_SET),
+    ("apps", "StatefulSet", stateful::STATEFUL_SET, status::STATEFUL_SET),
+    ("autoscaling", "HorizontalPodAutoscaler", autoscaler::AUTOSCALER, status::AUTOSCALER),
+    ("batch", "CronJob", schedule::CRON_JOB, &[]),
+    ("batch", "Job", job::JOB, job_status::STATUS),
+    ("certificates", "CertificateSigningRequest", certificate::REQUEST, &[("", Update(certificate::signed))]),
+    ("coordination", "Lease", object::LEASE, &[]),
+    ("discovery", "EndpointSlice", endpoints::SLICE, &[]),
+    ("events", "Event", event::IN_SERIES, &[]),
+    ("flowcontrol", "FlowSchema", flow::SCHEMA, status::FLOW),
+    ("flowcontrol", "PriorityLevelConfiguration", flow::LEVEL, status::FLOW),
+    ("networking", "IPAddress", cluster_network::ADDRESS, &[]),
+    ("networking", "Ingress", network::INGRESS, balancer::INGRESS),
+    ("networking", "IngressClass", network::INGRESS_CLASS, &[]),
+    ("networking", "NetworkPolicy", network_policy::NETWORK_POLICY, &[]),
+    ("networking", "ServiceCIDR", cluster_network::RANGES, &[]),
+    ("node", "RuntimeClass", classes::RUNTIME, &[]),
+    ("policy", "PodDisruptionBudget", &[("spec", With(classes::disruption_budget))], status::BUDGET),
+    ("rbac", "ClusterRole", access::CLUSTER_ROLE, &[]),
+    ("rbac", "ClusterRoleBinding", access::CLUSTER_ROLE_BINDING, &[]),
+    ("rbac", "Role", access::ROLE, &[]),
+    ("rbac", "RoleBinding", access::ROLE_BINDING, &[]),
+    ("resource", "DeviceClass", device::CLASS, &[]),
+    ("resource", "ResourceClaim", device::CLAIM, allocation::STATUS),
+    ("resource", "ResourceClaimTemplate", device::TEMPLATE, &[]),
+    ("resource", "ResourceSlice", device_slice::SLICE, &[]),
+    ("scheduling", "PriorityClass", classes::PRIORITY, &[]),
+    ("storage", "CSIDriver", storage::DRIVER, &[]),
+    ("storage", "CSINode", storage::NODE, &[]),
+    ("storage", "CSIStorageCapacity", storage::CAPACITY, &[]),
+    ("storage", "StorageClass", storage::CLASS, &[]),
+    ("storage", "VolumeAttachment", storage::ATTACHMENT, storage::ATTACHED),
+    ("storage", "VolumeAttributesClass", storage::ATTRIBUTES, &[]),
 ];
 
-const VOLUME_ATTRIBUTES_CLASS: &[Line] = &[
-    ("driverName", Required("")),
-    ("driverName", Format(formats::caseless_name)),
-    ("parameters", Required("must contain at least one key/value pair")),
-    ("parameters", With(classes::parameters)),
-];
+/// Groups in which a finalizer needs no domain.
+const ANY_FINALIZER: [&str; 6] =
+    ["admissionregistration", "apiextensions", "apiregistration", "coordination", "node", "policy"];
+const FINALIZERS: &[Line] = &[("metadata.finalizers[]", Text(object::finalizer))];
 
-const CSI_DRIVER: &[Line] = &[
-    ("spec.fsGroupPolicy", Known(&["File", "None", "ReadWriteOnceWithFSType"])),
-    ("spec.volumeLifecycleModes[]", Known(&["Ephemeral", "Persistent"])),
-    (
-        "spec.tokenRequests[].expirationSeconds",
-        AtLeast(600, "may not specify a duration less than 10 minutes"),
-    ),
-];
+/// All checks of a kind.
+#[derive(Debug)]
+pub(in crate::kinds) struct Table {
+    object: Checks,
+    changes: Checks,
+    status: Checks,
+    status_changes: Checks,
+}
 
-const REQUEST: &[Line] = &[
-    ("spec!", With(certificate::certificate_request)),
-    ("spec!.usages", Required("")),
-    ("spec!.signerName", Required("")),
-    ("spec.signerName", Format(certificate::signer_name)),
-    ("spec.expirationSeconds", AtLeast(600, "may not specify a duration less than 600 seconds (10 minutes)")),
-];
-
-/// The table of a built-in kind; empty for kinds without one.
-pub(in crate::kinds) fn checks(group: &str, kind: &str) -> Checks {
-    let lines = match (group, kind) {
-        (
-            "admissionregistration.k8s.io",
-            "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration",
-        ) => registration::WEBHOOKS,
-        ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy") => registration::POLICY,
-        ("admissionregistration.k8s.io", "ValidatingAdmissionPolicyBinding") => registration::BINDING,
-        ("admissionregistration.k8s.io", "MutatingAdmissionPolicy") => registration::MUTATING_POLICY,
-        ("admissionregistration.k8s.io", "MutatingAdmissionPolicyBinding") => registration::MUTATING_BINDING,
-        ("apiregistration.k8s.io", "APIService") => cluster_network::API_SERVICE,
-        ("apps", "ControllerRevision") => &[("revision", NotNegative)],
-        ("autoscaling", "HorizontalPodAutoscaler") => AUTOSCALER,
-        ("certificates.k8s.io", "CertificateSigningRequest") => REQUEST,
-        ("flowcontrol.apiserver.k8s.io", "FlowSchema") => flow::SCHEMA,
-        ("flowcontrol.apiserver.k8s.io", "PriorityLevelConfiguration") => flow::LEVEL,
-        ("networking.k8s.io", "IPAddress") => cluster_network::ADDRESS,
-        ("networking.k8s.io", "ServiceCIDR") => cluster_network::RANGES,
-        ("networking.k8s.io", "Ingress") => INGRESS,
-        ("networking.k8s.io", "IngressClass") => INGRESS_CLASS,
-        ("networking.k8s.io", "NetworkPolicy") => NETWORK_POLICY,
-        ("node.k8s.io", "RuntimeClass") => &[("", With(classes::runtime_class))],
-        ("policy", "PodDisruptionBudget") => &[("spec", With(classes::disruption_budget))],
-        ("rbac.authorization.k8s.io", "Role") => ROLE,
-        ("rbac.authorization.k8s.io", "ClusterRole") => CLUSTER_ROLE,
-        ("rbac.authorization.k8s.io", "RoleBinding") => ROLE_BINDING,
-        ("rbac.authorization.k8s.io", "ClusterRoleBinding") => CLUSTER_ROLE_BINDING,
-        ("scheduling.k8s.io", "PriorityClass") => &[
-            ("", With(classes::priority_class)),
-            ("preemptionPolicy", OneOf(&["PreemptLowerPriority", "Never"])),
-        ],
-        ("storage.k8s.io", "StorageClass") => STORAGE_CLASS,
-        ("storage.k8s.io", "CSIDriver") => CSI_DRIVER,
-        ("storage.k8s.io", "VolumeAttributesClass") => VOLUME_ATTRIBUTES_CLASS,
-        _ => &[],
+impl Table {
+    pub(in crate::kinds) const NONE: Self = Self {
+        object: Checks::NONE,
+        changes: Checks::NONE,
+        status: Checks::NONE,
+        status_changes: Checks::NONE,
     };
-    Checks::new(lines)
+
+    pub(in crate::kinds) fn builtin(group: &str, kind: &str) -> Self {
+        let group = group.split('.').next().unwrap_or(group);
+        let row = KINDS.iter().find(|row| (row.0, row.1) == (group, kind));
+        let (lines, status) = row.map(|row| (row.2, row.3)).unwrap_or_default();
+        let is_lax = ANY_FINALIZER.contains(&group) || (group, kind) == ("", "Event");
+        Self {
+            object: Checks::new(&[if is_lax { &[] } else { FINALIZERS }, lines].concat()),
+            changes: Checks::of_changes(lines),
+            status: Checks::new(status),
+            status_changes: Checks::of_changes(status),
+        }
+    }
+
+    /// What is wrong with an object as it stands.
+    pub(in crate::kinds) fn object(&self, object: &Value) -> Vec<FieldError> {
+        self.object.of(object, &Value::Null).0
+    }
+
+    /// What is wrong with the differences between two objects.
+    pub(in crate::kinds) fn changes(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        self.changes.of(new, old).0
+    }
+
+    /// What is wrong with a new status, and was not with the old one.
+    pub(in crate::kinds) fn status(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        let mut found = self.status.of(new, &Value::Null).0;
+        if !found.is_empty() {
+            found = ratchet::beyond((new, found), (old, self.status.of(old, &Value::Null).0));
+        }
+        found.extend(self.status_changes.of(new, old).0);
+        found
+    }
 }

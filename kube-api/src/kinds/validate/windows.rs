@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Errors, each, is_true, names, text};
+use super::{Errors, Path, Reach, each, is_true, names, text};
 use crate::field::FieldError;
 
 /// The longest credentials, domain and user, in bytes.
@@ -11,13 +11,13 @@ const MAX_DOMAIN: usize = 255;
 const MAX_USER: usize = 104;
 
 /// The `windowsOptions` of a security context.
-pub(super) fn options(errors: &mut Errors, options: &Value, path: &str) {
+pub(super) fn options(errors: &mut Errors, options: &Value, path: &Path<'_>) {
     let given = |key: &str| options.get(key).and_then(Value::as_str);
     if let Some(name) = given("gmsaCredentialSpecName") {
         errors.format(path, "gmsaCredentialSpecName", name, names::dns1123_subdomain);
     }
     if let Some(credentials) = given("gmsaCredentialSpec") {
-        let path = format!("{path}.gmsaCredentialSpec");
+        let path = path.to("gmsaCredentialSpec");
         if credentials.is_empty() {
             let detail = "gmsaCredentialSpec cannot be an empty string";
             errors.add(FieldError::invalid(path, credentials, detail));
@@ -28,7 +28,7 @@ pub(super) fn options(errors: &mut Errors, options: &Value, path: &str) {
     }
     if let Some(name) = given("runAsUserName") {
         for detail in user(name) {
-            errors.add(FieldError::invalid(format!("{path}.runAsUserName"), name, detail));
+            errors.add(FieldError::invalid(path.to("runAsUserName"), name, detail));
         }
     }
 }
@@ -83,38 +83,39 @@ fn is_dns(domain: &str) -> bool {
     })
 }
 
-fn containers<'v>(spec: &'v Value, path: &str) -> impl Iterator<Item = (String, &'v Value)> {
+fn containers<'v, 'p>(spec: &'v Value, path: &'p Path<'p>) -> impl Iterator<Item = (Path<'p>, &'v Value)> {
     let lists = ["initContainers", "containers", "ephemeralContainers"];
     lists.into_iter().flat_map(move |list| each(spec, path, list))
 }
 
 /// Containers that are processes of the node: all of a pod are, or none.
-pub(super) fn host_process(errors: &mut Errors, spec: &Value, path: &str) {
-    let wanted = |holder: &Value| holder.pointer("/securityContext/windowsOptions/hostProcess")?.as_bool();
+pub(super) fn host_process(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
+    let wanted = |holder: &Value| holder.at("/securityContext/windowsOptions/hostProcess")?.as_bool();
     let of_pod = wanted(spec);
-    let mut on_host = Vec::new();
+    let (mut any, mut all) = (false, true);
     for (path, container) in containers(spec, path) {
         let own = wanted(container);
         if let (Some(pod), Some(own)) = (of_pod, own)
             && pod != own
         {
             let detail = format!("pod hostProcess value must be identical if both are specified, was {pod}");
-            let path = format!("{path}.securityContext.windowsOptions.hostProcess");
+            let path = path.to("securityContext.windowsOptions.hostProcess");
             errors.add(FieldError::invalid(path, own, detail));
         }
-        on_host.push(own.or(of_pod) == Some(true));
+        let on_host = own.or(of_pod) == Some(true);
+        (any, all) = (any || on_host, all && on_host);
     }
-    if !on_host.contains(&true) {
+    if !any {
         return;
     }
-    if on_host.contains(&false) {
+    if !all {
         let detail =
             "If pod contains any hostProcess containers then all containers must be HostProcess containers";
         errors.add(FieldError::invalid(path, "", detail));
     }
     if !is_true(spec, "hostNetwork") {
         let detail = "hostNetwork must be true if pod contains any hostProcess containers";
-        errors.add(FieldError::invalid(format!("{path}.hostNetwork"), false, detail));
+        errors.add(FieldError::invalid(path.to("hostNetwork"), false, detail));
     }
 }
 
@@ -151,20 +152,20 @@ const NOT_OF_CONTAINERS: [&str; 10] = [
 const NOT_OF_LINUX: [&str; 1] = ["securityContext.windowsOptions"];
 
 /// The system that a pod names, and what it does not have.
-pub(super) fn system(errors: &mut Errors, spec: &Value, path: &str) {
+pub(super) fn system(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
     let Some(os) = spec.get("os") else { return };
     let (of_pods, of_containers, detail): (&[&str], &[&str], _) = match text(os, "name") {
-        "" => return errors.add(FieldError::required(format!("{path}.os.name"), "")),
+        "" => return errors.add(FieldError::required(path.to("os.name"), "")),
         "linux" => (&NOT_OF_LINUX, &NOT_OF_LINUX, "windows options cannot be set for a linux pod"),
         "windows" => (&NOT_OF_PODS, &NOT_OF_CONTAINERS, "cannot be set for a windows pod"),
         other => {
             let systems = ["linux", "windows"];
-            return errors.add(FieldError::not_supported(format!("{path}.os"), other, &systems));
+            return errors.add(FieldError::not_supported(path.to("os"), other, &systems));
         }
     };
-    let mut refuse = |holder: &Value, path: &str, fields: &[&str]| {
+    let mut refuse = |holder: &Value, path: &Path<'_>, fields: &[&str]| {
         for field in fields.iter().filter(|field| is_given(holder, field)) {
-            errors.add(FieldError::forbidden(format!("{path}.{field}"), detail));
+            errors.add(FieldError::forbidden(path.to(field), detail));
         }
     };
     refuse(spec, path, of_pods);
@@ -172,7 +173,7 @@ pub(super) fn system(errors: &mut Errors, spec: &Value, path: &str) {
 }
 
 fn is_given(holder: &Value, field: &str) -> bool {
-    match holder.pointer(&format!("/{}", field.replace('.', "/"))) {
+    match field.split('.').try_fold(holder, |holder, name| holder.get(name)) {
         None | Some(Value::Null) => false,
         Some(Value::Bool(false)) => !matches!(field, "hostPID" | "hostIPC"),
         Some(Value::Array(list)) => !list.is_empty(),

@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{annotations, claim_spec, fraction, gone, is_news, list, name, text};
+use super::placement::placement;
+use super::{annotations, claim_spec, files, fraction, gone, is_news, list, name, network, text};
 use crate::kinds::names;
 use crate::kinds::validate::annotations::{APP_ARMOR, SECCOMP, SECCOMP_OF_POD, app_armor_of};
-use crate::kinds::validate::is_new;
+use crate::kinds::validate::path::Path;
+use crate::kinds::validate::path::Reach;
+use crate::kinds::validate::{each, is_new};
 
 /// People rarely change a pod, others do all the time: only new ones are looked at.
 pub(in crate::kinds::rules) fn pod(object: &Value) -> Vec<String> {
@@ -34,7 +37,12 @@ pub(in crate::kinds::rules) fn template(object: &Value) -> Vec<String> {
     }
     let named = !matches!(text(object, "/kind"), "DaemonSet" | "StatefulSet");
     let mut found: Vec<String> = name(object).filter(|_| named).into_iter().collect();
-    found.extend(object.pointer("/spec/template").into_iter().flat_map(|t| of_template(t, "spec.template")));
+    found.extend(object.at("/spec/template").into_iter().flat_map(|t| of_template(t, "spec.template")));
+    // Only stateful sets get this far with one.
+    if object["spec"]["revisionHistoryLimit"].as_i64().is_some_and(i64::is_negative) {
+        let advice = "a negative value retains all historical revisions; a value >= 0 is recommended";
+        found.push(format!("spec.revisionHistoryLimit: {advice}"));
+    }
     for (at, claim) in list(object, "/spec/volumeClaimTemplates").iter().enumerate() {
         let spec = claim.get("spec").into_iter();
         found.extend(spec.flat_map(|spec| claim_spec(spec, &format!("spec.volumeClaimTemplates[{at}]"))));
@@ -55,34 +63,6 @@ const DEAD: [(&str, &str); 3] = [
     ),
 ];
 
-/// Labels of nodes that have other names.
-const LABELS: [(&str, &str); 8] = [
-    ("beta.kubernetes.io/arch", "deprecated since v1.14; use \"kubernetes.io/arch\" instead"),
-    ("beta.kubernetes.io/os", "deprecated since v1.14; use \"kubernetes.io/os\" instead"),
-    (
-        "failure-domain.beta.kubernetes.io/region",
-        "deprecated since v1.17; use \"topology.kubernetes.io/region\" instead",
-    ),
-    (
-        "failure-domain.beta.kubernetes.io/zone",
-        "deprecated since v1.17; use \"topology.kubernetes.io/zone\" instead",
-    ),
-    (
-        "beta.kubernetes.io/instance-type",
-        "deprecated since v1.17; use \"node.kubernetes.io/instance-type\" instead",
-    ),
-    ("app.kubernetes.io/created-by", "deprecated since v1.9"),
-    (
-        "scheduler.alpha.kubernetes.io/preferAvoidPods",
-        "deprecated since v1.22; use Taints and Tolerations instead",
-    ),
-    ("node-role.kubernetes.io/master", "use \"node-role.kubernetes.io/control-plane\" instead"),
-];
-
-fn renamed(label: &str) -> Option<&'static str> {
-    LABELS.iter().find(|(old, _)| *old == label).map(|(_, message)| *message)
-}
-
 /// A pod or a template; `path` is empty for a pod.
 pub(super) fn of_template(pod: &Value, path: &str) -> Vec<String> {
     let prefix = if path.is_empty() { String::new() } else { format!("{path}.") };
@@ -91,12 +71,14 @@ pub(super) fn of_template(pod: &Value, path: &str) -> Vec<String> {
     let mut found = placement(spec, &at);
     found.extend(annotations(pod, &prefix, &DEAD));
     for (place, volume) in list(spec, "/volumes").iter().enumerate() {
-        found.extend(gone(volume, &format!("{at}.volumes[{place}]")));
-        if let Some(claim) = volume.pointer("/ephemeral/volumeClaimTemplate/spec") {
+        found.extend(gone(volume, format_args!("{at}.volumes[{place}]")));
+        files::overlaps(&mut found, volume);
+        if let Some(claim) = volume.at("/ephemeral/volumeClaimTemplate/spec") {
             let path = format!("{at}.volumes[{place}].ephemeral.volumeClaimTemplate.spec");
             found.extend(claim_spec(claim, &path));
         }
     }
+    hosts(&mut found, spec, &Path::new(&at));
     found.extend(pull_secrets(spec, &at));
     found.extend(profiles(pod, spec, &prefix));
     for (container, path) in containers(spec) {
@@ -129,65 +111,15 @@ impl std::fmt::Display for Place {
     }
 }
 
-/// Where the pod wants to be, by labels that have other names, or by selectors that select nothing.
-fn placement(spec: &Value, path: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for key in spec.get("nodeSelector").and_then(Value::as_object).into_iter().flat_map(serde_json::Map::keys)
+fn hosts(found: &mut Vec<String>, spec: &Value, path: &Path<'_>) {
+    let mut seen = BTreeSet::new();
+    for (path, alias) in
+        each(spec, path, "hostAliases").filter(|(_, alias)| !seen.insert(alias["ip"].as_str()))
     {
-        found.extend(renamed(key).map(|message| format!("{path}.nodeSelector[{key}]: {message}")));
+        found.push(format!("{path}.ip: duplicate ip {}", alias["ip"]));
     }
-    if let Some(affinity) = spec.get("affinity") {
-        node_affinity(&mut found, affinity, &format!("{path}.affinity.nodeAffinity"));
-        pod_affinity(&mut found, affinity, &format!("{path}.affinity"));
-    }
-    for (at, constraint) in list(spec, "/topologySpreadConstraints").iter().enumerate() {
-        let path = format!("{path}.topologySpreadConstraints[{at}]");
-        let key = text(constraint, "/topologyKey");
-        found.extend(renamed(key).map(|message| format!("{path}.topologyKey: {key} is {message}")));
-        if constraint.get("labelSelector").is_none() {
-            found.push(format!("{path}.labelSelector: {NOTHING}"));
-        }
-    }
-    found
-}
-
-const NOTHING: &str = "a null labelSelector results in matching no pod";
-const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
-const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
-
-fn node_affinity(found: &mut Vec<String>, affinity: &Value, path: &str) {
-    let required = list(affinity, &format!("/nodeAffinity/{REQUIRED}/nodeSelectorTerms")).iter().enumerate();
-    let required = required.map(|(at, term)| (term, format!("{path}.{REQUIRED}.nodeSelectorTerms[{at}]")));
-    let preferred = list(affinity, &format!("/nodeAffinity/{PREFERRED}")).iter().enumerate();
-    let preferred = preferred.filter_map(|(at, term)| {
-        Some((term.get("preference")?, format!("{path}.{PREFERRED}[{at}].preference")))
-    });
-    for (term, path) in required.chain(preferred) {
-        for (at, demand) in list(term, "/matchExpressions").iter().enumerate() {
-            let key = text(demand, "/key");
-            let message = renamed(key);
-            found.extend(
-                message.map(|message| format!("{path}.matchExpressions[{at}].key: {key} is {message}")),
-            );
-        }
-    }
-}
-
-fn pod_affinity(found: &mut Vec<String>, affinity: &Value, path: &str) {
-    for kind in ["podAffinity", "podAntiAffinity"] {
-        for (at, term) in list(affinity, &format!("/{kind}/{REQUIRED}")).iter().enumerate() {
-            if term.get("labelSelector").is_none() {
-                found.push(format!("{path}.{kind}.{REQUIRED}[{at}].labelSelector: {NOTHING}"));
-            }
-        }
-        for (at, term) in list(affinity, &format!("/{kind}/{PREFERRED}")).iter().enumerate() {
-            if term.pointer("/podAffinityTerm/labelSelector").is_none() {
-                found.push(format!(
-                    "{path}.{kind}.{PREFERRED}[{at}].podAffinityTerm.labelSelector: {NOTHING}"
-                ));
-            }
-        }
-    }
+    network::addresses(found, spec, path, "dnsConfig.nameservers");
+    network::addresses(found, spec, path, "hostAliases.ip");
 }
 
 fn pull_secrets(spec: &Value, path: &str) -> Vec<String> {
@@ -209,10 +141,10 @@ fn pull_secrets(spec: &Value, path: &str) -> Vec<String> {
 fn profiles(pod: &Value, spec: &Value, prefix: &str) -> Vec<String> {
     const UNREAD: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
     const OLD: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
-    let Some(annotations) = pod.pointer("/metadata/annotations").and_then(Value::as_object) else {
+    let Some(annotations) = pod.at("/metadata/annotations").and_then(Value::as_object) else {
         return Vec::new();
     };
-    let field = |holder: &Value, field: &str| holder.pointer(&format!("/securityContext/{field}")).cloned();
+    let field = |holder: &Value, field: &str| holder.at(&format!("/securityContext/{field}")).cloned();
     let of = |name: &str| containers(spec).map(|(c, _)| c).find(|c| text(c, "/name") == name);
     let mut found = Vec::new();
     for (key, value) in annotations {

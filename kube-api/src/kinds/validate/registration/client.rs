@@ -2,19 +2,18 @@
 
 use serde_json::Value;
 
-use super::{Errors, names, text};
 use crate::field::FieldError;
-use crate::kinds::validate::number;
+use crate::kinds::validate::{Errors, Path, names, number, text};
 
-pub(super) fn client(errors: &mut Errors, config: &Value, path: &str) {
+pub(super) fn client(errors: &mut Errors, config: &Value, path: &Path<'_>) {
     match (config.get("url").and_then(Value::as_str), config.get("service")) {
-        (Some(address), None) => url(errors, address, &format!("{path}.url")),
-        (None, Some(of)) => service(errors, of, &format!("{path}.service")),
+        (Some(address), None) => url(errors, address, &path.to("url")),
+        (None, Some(of)) => service(errors, of, &path.to("service")),
         _ => errors.add(FieldError::required(path, "exactly one of url or service is required")),
     }
 }
 
-fn url(errors: &mut Errors, url: &str, path: &str) {
+fn url(errors: &mut Errors, url: &str, path: &Path<'_>) {
     const FORM: &str = "; desired format: https://host[/path]";
     let (rest, fragment) = url.split_once('#').unwrap_or((url, ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -36,16 +35,16 @@ fn url(errors: &mut Errors, url: &str, path: &str) {
     }
 }
 
-fn service(errors: &mut Errors, service: &Value, path: &str) {
+fn service(errors: &mut Errors, service: &Value, path: &Path<'_>) {
     errors.required(service, path, "name");
     errors.required(service, path, "namespace");
     let port = number(service, "port").unwrap_or_default();
     let complaints = names::port_number(port);
     if !complaints.is_empty() {
         let detail = format!("port is not valid: {}", complaints.join(", "));
-        errors.add(FieldError::invalid(format!("{path}.port"), port, detail));
+        errors.add(FieldError::invalid(path.to("port"), port, detail));
     }
-    let (path, given) = (format!("{path}.path"), text(service, "path"));
+    let (path, given) = (path.to("path"), text(service, "path"));
     if matches!(given, "" | "/") {
         return;
     }
@@ -55,12 +54,12 @@ fn service(errors: &mut Errors, service: &Value, path: &str) {
     for (at, step) in steps.strip_suffix('/').unwrap_or(steps).split('/').enumerate() {
         if step.is_empty() {
             let detail = format!("segment[{at}] may not be empty");
-            errors.add(FieldError::invalid(path.as_str(), given, detail));
+            errors.add(FieldError::invalid(path, given, detail));
             continue;
         }
         for complaint in names::dns1123_subdomain(step) {
             let detail = format!("segment[{at}]: {complaint}");
-            errors.add(FieldError::invalid(path.as_str(), given, detail));
+            errors.add(FieldError::invalid(path, given, detail));
         }
     }
 }

@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::checks::Check::{Format, Known, Required, With};
-use super::checks::Line;
-use super::{Errors, each, items, label_selector, names, text};
 use crate::field::FieldError;
+use crate::kinds::validate::check::Check::{Format, Known, Required, Unique, When, With};
+use crate::kinds::validate::{Errors, Line, Path, label_selector, names, text};
 
 pub(super) use policy::{BINDING, MUTATING_BINDING, MUTATING_POLICY, POLICY};
 
@@ -29,7 +28,10 @@ pub(super) const WEBHOOKS: &[Line] = &[
     ("webhooks[].rules[]", With(rule::rule)),
     ("webhooks[].failurePolicy", Known(FAILURE)),
     ("webhooks[].matchPolicy", Known(MATCH)),
-    ("webhooks[].sideEffects", Required("must specify one of None, NoneOnDryRun")),
+    (
+        "webhooks[].sideEffects",
+        When(Value::is_null, &[("", Required("must specify one of None, NoneOnDryRun"))]),
+    ),
     ("webhooks[].sideEffects", Known(&["None", "NoneOnDryRun"])),
     ("webhooks[].timeoutSeconds", With(timeout)),
     ("webhooks[].namespaceSelector", With(label_selector)),
@@ -39,7 +41,7 @@ pub(super) const WEBHOOKS: &[Line] = &[
     ("webhooks[].matchConditions", With(conditions)),
     ("webhooks[].admissionReviewVersions", Required("must specify one of v1, v1beta1")),
     ("webhooks[].admissionReviewVersions", With(versions)),
-    ("webhooks", With(distinct)),
+    ("webhooks", Unique("name")),
 ];
 
 /// A name with at least three parts.
@@ -54,23 +56,23 @@ fn qualified(name: &str) -> Vec<String> {
     Vec::new()
 }
 
-fn timeout(errors: &mut Errors, seconds: &Value, path: &str) {
+fn timeout(errors: &mut Errors, seconds: &Value, path: &Path<'_>) {
     if !seconds.as_i64().is_some_and(|seconds| (1..=30).contains(&seconds)) {
         let detail = "the timeout value must be between 1 and 30 seconds";
         errors.add(FieldError::invalid(path, seconds.clone(), detail));
     }
 }
 
-fn versions(errors: &mut Errors, versions: &Value, path: &str) {
+fn versions(errors: &mut Errors, versions: &Value, path: &Path<'_>) {
     let list = versions.as_array().map(Vec::as_slice).unwrap_or_default();
     let mut seen = BTreeSet::new();
     for (at, version) in list.iter().enumerate() {
-        let (path, version) = (format!("{path}[{at}]"), version.as_str().unwrap_or_default());
+        let (path, version) = (path.item(at), version.as_str().unwrap_or_default());
         if !seen.insert(version) {
             errors.add(FieldError::invalid(path, version, "duplicate version"));
             continue;
         }
-        errors.complaints(&path, &version.into(), names::dns1035_label(version));
+        errors.complaints(&path, version, names::dns1035_label(version));
     }
     if !list.is_empty() && !REVIEWS.iter().any(|known| seen.contains(known)) {
         let detail = format!("must include at least one of {}", REVIEWS.join(", "));
@@ -78,33 +80,22 @@ fn versions(errors: &mut Errors, versions: &Value, path: &str) {
     }
 }
 
-/// Webhooks are told apart by their names.
-fn distinct(errors: &mut Errors, webhooks: &Value, path: &str) {
-    let mut seen = BTreeSet::new();
-    for (at, webhook) in webhooks.as_array().into_iter().flatten().enumerate() {
-        let name = text(webhook, "name");
-        if !name.is_empty() && !seen.insert(name) {
-            errors.add(FieldError::duplicate(format!("{path}[{at}].name"), name));
-        }
-    }
-}
-
 /// Expressions that decide whether a request is looked at.
-fn conditions(errors: &mut Errors, conditions: &Value, path: &str) {
+fn conditions(errors: &mut Errors, conditions: &Value, path: &Path<'_>) {
     let list = conditions.as_array().map(Vec::as_slice).unwrap_or_default();
     if list.len() > MAX_CONDITIONS {
         errors.add(FieldError::too_many(path, list.len(), MAX_CONDITIONS));
     }
     let mut seen = BTreeSet::new();
     for (at, condition) in list.iter().enumerate() {
-        let (path, name) = (format!("{path}[{at}]"), text(condition, "name"));
+        let (path, name) = (path.item(at), text(condition, "name"));
         if text(condition, "expression").trim().is_empty() {
-            errors.add(FieldError::required(format!("{path}.expression"), ""));
+            errors.add(FieldError::required(path.to("expression"), ""));
         }
         if errors.required(condition, &path, "name") {
             errors.format(&path, "name", name, names::label_key);
             if !seen.insert(name) {
-                errors.add(FieldError::duplicate(format!("{path}.name"), name));
+                errors.add(FieldError::duplicate(path.to("name"), name));
             }
         }
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::rule::named;
-use super::{AGAIN, Errors, FAILURE, MATCH, conditions, each, items, label_selector, names, text};
+use super::{AGAIN, FAILURE, MATCH, conditions};
 use crate::field::FieldError;
-use crate::kinds::validate::checks::Check::{Format, Known, Required, With};
-use crate::kinds::validate::checks::Line;
+use crate::kinds::validate::check::Check::{Format, Known, Required, With};
+use crate::kinds::validate::{Errors, Line, Path, Reach, SPEC, each, items, label_selector, names, text};
 
 const MAX_ANNOTATIONS: usize = 20;
 /// Bytes of the expression of an audit annotation.
@@ -63,12 +63,12 @@ pub(in crate::kinds::validate) const MUTATING_BINDING: &[Line] = &[
     ("spec!.matchResources", With(changes)),
 ];
 
-fn matched(errors: &mut Errors, resources: &Value, path: &str) {
+fn matched(errors: &mut Errors, resources: &Value, path: &Path<'_>) {
     errors.one_of(resources, path, "matchPolicy", MATCH);
     for key in ["namespaceSelector", "objectSelector"] {
         match resources.get(key) {
-            None => errors.add(FieldError::required(format!("{path}.{key}"), "")),
-            Some(selector) => label_selector(errors, selector, &format!("{path}.{key}")),
+            None => errors.add(FieldError::required(path.to(key), "")),
+            Some(selector) => label_selector(errors, selector, &path.to(key)),
         }
     }
     for key in ["resourceRules", "excludeResourceRules"] {
@@ -77,19 +77,19 @@ fn matched(errors: &mut Errors, resources: &Value, path: &str) {
 }
 
 /// What is deleted cannot be changed.
-fn changes(errors: &mut Errors, resources: &Value, path: &str) {
+fn changes(errors: &mut Errors, resources: &Value, path: &Path<'_>) {
     for operation in items(resources, "resourceRules").iter().flat_map(|rule| items(rule, "operations")) {
         let operation = operation.as_str().unwrap_or_default();
         if !CHANGES.contains(&operation) {
-            let path = format!("{path}.resourceRules.operations");
+            let path = path.to("resourceRules.operations");
             errors.add(FieldError::not_supported(path, operation, CHANGES));
         }
     }
 }
 
-fn param_kind(errors: &mut Errors, of: &Value, path: &str) {
+fn param_kind(errors: &mut Errors, of: &Value, path: &Path<'_>) {
     if errors.required(of, path, "apiVersion") {
-        let (given, at) = (text(of, "apiVersion"), format!("{path}.apiVersion"));
+        let (given, at) = (text(of, "apiVersion"), path.to("apiVersion"));
         let (group, version) = given.split_once('/').unwrap_or(("", given));
         if version.contains('/') {
             let detail = format!("unexpected GroupVersion string: {given}");
@@ -97,7 +97,7 @@ fn param_kind(errors: &mut Errors, of: &Value, path: &str) {
         } else {
             let wrong = if group.is_empty() { Vec::new() } else { names::dns1123_subdomain(group) };
             if !wrong.is_empty() {
-                errors.add(FieldError::invalid(at.as_str(), group, wrong.join(",")));
+                errors.add(FieldError::invalid(at, group, wrong.join(",")));
             }
             let wrong = names::dns1035_label(version);
             if version.is_empty() {
@@ -111,20 +111,20 @@ fn param_kind(errors: &mut Errors, of: &Value, path: &str) {
         let (kind, wrong) = (text(of, "kind"), names::dns1035_label(&text(of, "kind").to_lowercase()));
         if !wrong.is_empty() {
             let detail = format!("may have mixed case, but should otherwise match: {}", wrong.join(","));
-            errors.add(FieldError::invalid(format!("{path}.kind"), kind, detail));
+            errors.add(FieldError::invalid(path.to("kind"), kind, detail));
         }
     }
 }
 
 /// An expression that must say something; whether it does.
-fn expression(errors: &mut Errors, of: &Value, path: &str, why: &str) {
+fn expression(errors: &mut Errors, of: &Value, path: &Path<'_>, why: &str) {
     if text(of, "expression").trim().is_empty() {
-        errors.add(FieldError::required(format!("{path}.expression"), why));
+        errors.add(FieldError::required(path.to("expression"), why));
     }
 }
 
-fn variable(errors: &mut Errors, variable: &Value, path: &str) {
-    let (name, at) = (text(variable, "name"), format!("{path}.name"));
+fn variable(errors: &mut Errors, variable: &Value, path: &Path<'_>) {
+    let (name, at) = (text(variable, "name"), path.to("name"));
     if name.trim().is_empty() {
         errors.add(FieldError::required(at, "name is not specified"));
     } else if !is_identifier(name) {
@@ -161,7 +161,7 @@ fn is_identifier(name: &str) -> bool {
     name.chars().all(word) && !name.starts_with(|c: char| c.is_ascii_digit()) && !RESERVED.contains(&name)
 }
 
-fn validation(errors: &mut Errors, validation: &Value, path: &str) {
+fn validation(errors: &mut Errors, validation: &Value, path: &Path<'_>) {
     expression(errors, validation, path, "expression is not specified");
     for key in ["messageExpression", "message"] {
         let given = text(validation, key);
@@ -170,13 +170,13 @@ fn validation(errors: &mut Errors, validation: &Value, path: &str) {
             message if key == "message" && message.contains(['\n', '\r']) => "must not contain line breaks",
             _ => continue,
         };
-        errors.add(FieldError::invalid(format!("{path}.{key}"), given, detail));
+        errors.add(FieldError::invalid(path.to(key), given, detail));
     }
     errors.one_of_if_given(validation, path, "reason", REASONS);
 }
 
 /// A policy checks something or writes something down; its name is part of what it writes.
-fn annotations(errors: &mut Errors, policy: &Value, _: &str) {
+fn annotations(errors: &mut Errors, policy: &Value, _: &Path<'_>) {
     let spec = policy.get("spec").unwrap_or(&Value::Null);
     let list = items(spec, "auditAnnotations");
     if list.is_empty() && items(spec, "validations").is_empty() {
@@ -188,19 +188,19 @@ fn annotations(errors: &mut Errors, policy: &Value, _: &str) {
         let detail = format!("must not have more than {MAX_ANNOTATIONS} auditAnnotations");
         errors.add(FieldError::invalid("spec.auditAnnotations", list.to_vec(), detail));
     }
-    let name = policy.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
+    let name = policy.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let mut seen = BTreeSet::new();
-    for (path, annotation) in each(spec, "spec", "auditAnnotations") {
-        let (key, at) = (text(annotation, "key"), format!("{path}.key"));
+    for (path, annotation) in each(spec, SPEC, "auditAnnotations") {
+        let (key, at) = (text(annotation, "key"), path.to("key"));
         let full = format!("{name}/{key}");
-        errors.complaints(&at, &full.as_str().into(), names::label_key(&full));
+        errors.complaints(&at, &full, names::label_key(&full));
         let value = text(annotation, "valueExpression").trim();
         if value.is_empty() || value.len() > MAX_VALUE {
             let why = match value {
                 "" => "valueExpression is not specified".to_owned(),
                 _ => format!("must not exceed {MAX_VALUE} bytes in length"),
             };
-            errors.add(FieldError::required(format!("{path}.valueExpression"), why));
+            errors.add(FieldError::required(path.to("valueExpression"), why));
         }
         if !seen.insert(key) {
             errors.add(FieldError::duplicate(at, key));
@@ -208,7 +208,7 @@ fn annotations(errors: &mut Errors, policy: &Value, _: &str) {
     }
 }
 
-fn mutation(errors: &mut Errors, mutation: &Value, path: &str) {
+fn mutation(errors: &mut Errors, mutation: &Value, path: &Path<'_>) {
     const TYPES: [(&str, &str); 2] =
         [("ApplyConfiguration", "applyConfiguration"), ("JSONPatch", "jsonPatch")];
     let ty = text(mutation, "patchType");
@@ -217,7 +217,7 @@ fn mutation(errors: &mut Errors, mutation: &Value, path: &str) {
         return;
     }
     for (of, field) in TYPES {
-        let at = format!("{path}.{field}");
+        let at = path.to(field);
         match mutation.get(field) {
             Some(patch) if of == ty => expression(errors, patch, &at, ""),
             None if of == ty => {
@@ -232,17 +232,17 @@ fn mutation(errors: &mut Errors, mutation: &Value, path: &str) {
     }
 }
 
-fn param_ref(errors: &mut Errors, of: &Value, path: &str) {
+fn param_ref(errors: &mut Errors, of: &Value, path: &Path<'_>) {
     const BOTH: &str = "name and selector are mutually exclusive";
     let (name, selector) = (text(of, "name"), of.get("selector"));
     if !name.is_empty() {
-        errors.complaints(&format!("{path}.name"), &name.into(), names::path_segment(name, false));
+        errors.complaints(&path.to("name"), name, names::path_segment(name, false));
     }
     if let Some(selector) = selector {
-        label_selector(errors, selector, &format!("{path}.selector"));
+        label_selector(errors, selector, &path.to("selector"));
         if !name.is_empty() {
-            errors.add(FieldError::forbidden(format!("{path}.name"), BOTH));
-            errors.add(FieldError::forbidden(format!("{path}.selector"), BOTH));
+            errors.add(FieldError::forbidden(path.to("name"), BOTH));
+            errors.add(FieldError::forbidden(path.to("selector"), BOTH));
         }
     } else if name.is_empty() {
         errors.add(FieldError::required(path, "one of name or selector must be specified"));
@@ -250,13 +250,13 @@ fn param_ref(errors: &mut Errors, of: &Value, path: &str) {
     errors.one_of(of, path, "parameterNotFoundAction", &["Deny", "Allow"]);
 }
 
-fn actions(errors: &mut Errors, actions: &Value, path: &str) {
+fn actions(errors: &mut Errors, actions: &Value, path: &Path<'_>) {
     const KNOWN: &[&str] = &["Audit", "Deny", "Warn"];
     let mut seen = BTreeSet::new();
     for (at, action) in actions.as_array().into_iter().flatten().enumerate() {
-        let (path, action) = (format!("{path}[{at}]"), action.as_str().unwrap_or_default());
+        let (path, action) = (path.item(at), action.as_str().unwrap_or_default());
         if !KNOWN.contains(&action) {
-            errors.add(FieldError::not_supported(path.as_str(), action, KNOWN));
+            errors.add(FieldError::not_supported(path, action, KNOWN));
         }
         if !seen.insert(action) {
             errors.add(FieldError::duplicate(path, action));

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Errors, each, items, names, text};
 use crate::field::FieldError;
+use crate::kinds::validate::{Errors, Path, each, items, names, text};
 
 const OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const SCOPES: &[&str] = &["*", "Cluster", "Namespaced"];
 
-pub(super) fn rule(errors: &mut Errors, rule: &Value, path: &str) {
+pub(super) fn rule(errors: &mut Errors, rule: &Value, path: &Path<'_>) {
     given(errors, rule, path, "operations");
     alone(errors, rule, path, "operations", "operations");
     for (path, operation) in each(rule, path, "operations") {
@@ -29,12 +29,12 @@ pub(super) fn rule(errors: &mut Errors, rule: &Value, path: &str) {
     resources(errors, rule, path);
     let scope = text(rule, "scope");
     if !scope.is_empty() && !SCOPES.contains(&scope) {
-        errors.add(FieldError::not_supported(format!("{path}.scope"), scope, SCOPES));
+        errors.add(FieldError::not_supported(path.to("scope"), scope, SCOPES));
     }
 }
 
 /// A rule of a policy, which can also be about objects of some names.
-pub(super) fn named(errors: &mut Errors, of: &Value, path: &str) {
+pub(super) fn named(errors: &mut Errors, of: &Value, path: &Path<'_>) {
     let mut seen = BTreeSet::new();
     for (path, name) in each(of, path, "resourceNames") {
         let text = name.as_str().unwrap_or_default();
@@ -46,23 +46,23 @@ pub(super) fn named(errors: &mut Errors, of: &Value, path: &str) {
     rule(errors, of, path);
 }
 
-fn given(errors: &mut Errors, rule: &Value, path: &str, key: &str) {
+fn given(errors: &mut Errors, rule: &Value, path: &Path<'_>, key: &str) {
     if items(rule, key).is_empty() {
-        errors.add(FieldError::required(format!("{path}.{key}"), ""));
+        errors.add(FieldError::required(path.to(key), ""));
     }
 }
 
 /// Whoever names all names nothing besides.
-fn alone(errors: &mut Errors, rule: &Value, path: &str, key: &str, called: &str) {
+fn alone(errors: &mut Errors, rule: &Value, path: &Path<'_>, key: &str, called: &str) {
     let list = items(rule, key);
     if list.len() > 1 && list.iter().any(|item| item == "*") {
         let detail = format!("if '*' is present, must not specify other {called}");
-        errors.add(FieldError::invalid(format!("{path}.{key}"), list.to_vec(), detail));
+        errors.add(FieldError::invalid(path.to(key), list.to_vec(), detail));
     }
 }
 
 /// `pods`, `pods/status`, `pods/*`, `*/scale`, `*` (no parts of objects) or `*/*`.
-fn resources(errors: &mut Errors, rule: &Value, path: &str) {
+fn resources(errors: &mut Errors, rule: &Value, path: &Path<'_>) {
     given(errors, rule, path, "resources");
     let list = items(rule, "resources");
     let (mut with_all_parts, mut of_all) = (BTreeSet::new(), BTreeSet::new());
@@ -83,7 +83,7 @@ fn resources(errors: &mut Errors, rule: &Value, path: &str) {
         ] {
             if covered {
                 let detail = format!("if '{all}' is present, must not specify {resource}");
-                errors.add(FieldError::invalid(path.as_str(), resource, detail));
+                errors.add(FieldError::invalid(path, resource, detail));
             }
         }
         if part == "*" {
@@ -99,7 +99,7 @@ fn resources(errors: &mut Errors, rule: &Value, path: &str) {
         (is_whole && has("*"), "if '*' is present, must not specify other resources without subresources"),
     ] {
         if wrong {
-            errors.add(FieldError::invalid(format!("{path}.resources"), list.to_vec(), detail));
+            errors.add(FieldError::invalid(path.to("resources"), list.to_vec(), detail));
         }
     }
 }

@@ -6,6 +6,7 @@ mod extensions;
 mod kinds;
 mod pods;
 mod systems;
+mod writes;
 
 /// The complaints about an object after defaulting, metadata left out.
 fn complaints(group: &str, plural: &str, mut object: Value) -> Vec<String> {

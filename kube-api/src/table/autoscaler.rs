@@ -1,0 +1,34 @@
+//! What autoscalers measure, beside what they aim at.
+
+use serde_json::Value;
+
+use super::words::{list, written};
+
+const SHOWN: usize = 2;
+
+pub(super) fn targets(object: &Value) -> Value {
+    let (metrics, measured) = (list(object, "/spec/metrics"), &object["status"]["currentMetrics"]);
+    let shown: Vec<_> =
+        metrics.iter().take(SHOWN).enumerate().map(|(at, metric)| target(metric, &measured[at])).collect();
+    match metrics.len() {
+        0 => "<none>".into(),
+        1..=SHOWN => shown.join(", ").into(),
+        all => format!("{} + {} more...", shown.join(", "), all - SHOWN).into(),
+    }
+}
+
+fn target(metric: &Value, measured: &Value) -> String {
+    let source = metric.as_object().into_iter().flatten().find(|(_, source)| source.is_object());
+    let Some((kind, source)) = source else { return "<unknown type>".to_owned() };
+    let (target, resource) = (&source["target"], source["name"].as_str());
+    let (field, unit, note) = match (target.get("averageValue"), resource) {
+        (Some(_), None) if kind != "pods" => ("averageValue", "", " (avg)"),
+        (Some(_), _) => ("averageValue", "", ""),
+        (None, Some(_)) => ("averageUtilization", "%", ""),
+        (None, None) => ("value", "", ""),
+    };
+    let amount =
+        |of: &Value| of.get(field).map_or_else(|| "<unknown>".to_owned(), |it| written(it, "") + unit);
+    let name = resource.map(|name| format!("{name}: ")).unwrap_or_default();
+    format!("{name}{}/{}{note}", amount(&measured[kind]["current"]), amount(target))
+}
