@@ -99,7 +99,10 @@ mod tests {
         assert_eq!(check(json!({"devices": {"requests": []}})), Vec::<String>::new());
         assert_eq!(
             check(json!({"devices": {"constraints": [{}], "requests": []}})),
-            ["spec: Invalid value: {\"devices\":{\"constraints\":[{}],\"requests\":[]}}: field is immutable"]
+            [
+                "spec.devices.constraints[0].matchAttribute: Required value",
+                "spec: Invalid value: {\"devices\":{\"constraints\":[{}],\"requests\":[]}}: field is immutable"
+            ]
         );
     }
 

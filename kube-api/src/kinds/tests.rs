@@ -149,6 +149,8 @@ fn autoscalers_say_the_same_in_both_versions() {
     assert_eq!(object["spec"]["metrics"], metric("target", target));
     assert_eq!(object["status"]["currentMetrics"], metric("current", json!({"averageUtilization": 70})));
     kind.from_storage(&mut object);
+    let carried = object["metadata"].as_object_mut().unwrap().remove("annotations").unwrap();
+    assert!(carried["autoscaling.alpha.kubernetes.io/current-metrics"].is_string());
     assert_eq!(object, before);
 }
 

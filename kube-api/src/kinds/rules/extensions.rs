@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Rules, object_at};
+use crate::kinds::validate::allocation::forget_released;
 use crate::kinds::validate::path::Reach;
 
 const WEBHOOKS: &str = r#"
@@ -69,8 +70,8 @@ pub(super) fn own(group: &str, kind: &str) -> Option<Rules> {
         ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy")
         | ("flowcontrol.apiserver.k8s.io", _)
         | ("networking.k8s.io", "ServiceCIDR")
-        | ("resource.k8s.io", "ResourceClaim")
         | ("storage.k8s.io", "VolumeAttachment") => Rules { status: only_status, ..Rules::NONE },
+        ("resource.k8s.io", "ResourceClaim") => Rules { status: device_status, ..Rules::NONE },
         ("apiregistration.k8s.io", "APIService") => api_service(),
         ("certificates.k8s.io", "CertificateSigningRequest") => certificate_request(),
         _ => return None,
@@ -110,4 +111,9 @@ fn only_status(new: &mut Value, old: &Value) {
     for key in ["labels", "annotations", "finalizers"] {
         super::restore(new, old, "metadata", key);
     }
+}
+
+fn device_status(new: &mut Value, old: &Value) {
+    only_status(new, old);
+    forget_released(new, old);
 }

@@ -61,10 +61,27 @@ fn identity(device: &Value) -> [&str; 4] {
     ["driver", "pool", "device", "shareID"].map(|key| text(device, key))
 }
 
+/// What drivers said about devices goes with them, also when whoever takes them away does not think of it.
+pub(in crate::kinds) fn forget_released(new: &mut Value, old: &Value) {
+    let mut released = given_devices(&old["status"]);
+    for result in items(&new["status"]["allocation"]["devices"], "results") {
+        released.retain(|id| *id != identity(result));
+    }
+    let Some(Value::Object(status)) = new.get_mut("status") else { return };
+    let Some(Value::Array(devices)) = status.get_mut("devices") else { return };
+    devices.retain(|device| !released.iter().any(|id| *id == identity(device)));
+    if devices.is_empty() {
+        status.remove("devices");
+    }
+}
+
+fn given_devices(status: &Value) -> BTreeSet<[&str; 4]> {
+    items(&status["allocation"]["devices"], "results").iter().map(identity).collect()
+}
+
 /// Drivers speak of the claim's devices, once of each.
 fn allocated(errors: &mut Errors, status: &Value, path: &Path<'_>) {
-    let known: BTreeSet<_> =
-        items(&status["allocation"]["devices"], "results").iter().map(identity).collect();
+    let known = given_devices(status);
     let mut seen = BTreeSet::new();
     for (path, device) in each(status, path, "devices") {
         let id = identity(device);

@@ -1,5 +1,6 @@
 //! Claims for persistent volumes.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
@@ -157,9 +158,9 @@ fn claim_update(new: &Value, old: &Value) -> Vec<FieldError> {
     errors.0
 }
 
-/// The claims of a stateful set as the volumes that its pods will have.
+/// The claims of a stateful set as the volumes that its pods will have: one for each name.
 pub(super) fn volumes(spec: &Value) -> Vec<Value> {
-    let templates = items(spec, "volumeClaimTemplates").iter();
-    let name = |template: &Value| template.at("/metadata/name").cloned().unwrap_or_default();
-    templates.map(|t| json!({"name": name(t), "persistentVolumeClaim": {"claimName": name(t)}})).collect()
+    let names: BTreeSet<_> =
+        items(spec, "volumeClaimTemplates").iter().map(|claim| text(&claim["metadata"], "name")).collect();
+    names.iter().map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}})).collect()
 }

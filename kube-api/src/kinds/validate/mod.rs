@@ -8,7 +8,7 @@
 
 mod access;
 mod affinity;
-mod allocation;
+pub(super) mod allocation;
 pub(super) mod annotations;
 mod autoscaler;
 mod balancer;

@@ -151,7 +151,8 @@ fn services_are_refused_in_upstreams_words() {
 fn endpoints_never_point_at_the_machine_itself() {
     for address in ["127.0.0.1", "169.254.169.254", "::1", "fe80::1", "224.0.0.1", "0.0.0.0", "x"] {
         let endpoints = complaints("", "endpoints", json!({"subsets": [{"addresses": [{"ip": address}]}]}));
-        assert_eq!(endpoints.len(), 1, "{address}");
+        // Upstream says twice that a text is no address.
+        assert_eq!(endpoints.len(), if address == "x" { 2 } else { 1 }, "{address}");
         let family = if address.contains(':') { "IPv6" } else { "IPv4" };
         let slice = json!({"addressType": family, "endpoints": [{"addresses": [address]}]});
         assert_eq!(complaints("discovery.k8s.io", "endpointslices", slice).len(), 1, "{address}");

@@ -198,7 +198,7 @@ fn complaints_name_what_upstream_names() {
                 with("dnsConfig", json!({"options": [{"value": "1"}]})),
                 "spec.dnsConfig.options[0]: Required value: must not be empty",
             ),
-            (with("ephemeralContainers", debugger("a")), ""),
+            (with("ephemeralContainers", debugger("a")), "spec.ephemeralContainers: Forbidden"),
             (
                 with("ephemeralContainers", debugger("d")),
                 "spec.ephemeralContainers[0].targetContainerName: Not found: \"d\"",
