@@ -4,7 +4,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use http::uri::Authority;
 use k8s_openapi::api::core::v1::{Service, ServicePort};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::api::networking::v1::IngressServiceBackend;
@@ -19,8 +18,6 @@ pub struct Backend {
     pub endpoints: Vec<SocketAddr>,
     /// Whether they speak HTTP/2 without being asked.
     pub http2: bool,
-    /// The endpoints as requests name them.
-    authorities: Vec<Authority>,
     turn: AtomicUsize,
 }
 
@@ -42,7 +39,7 @@ impl Backend {
             Some(label) => port.name.as_ref() == Some(label),
             None => Some(port.port) == number,
         };
-        let Some(port) = ports.find(is_wanted) else { return backend };
+        let Some(port) = ports.find(|port| is_wanted(port) && is_tcp(port)) else { return backend };
         backend.http2 = matches!(port.app_protocol.as_deref(), Some("kubernetes.io/h2c" | "grpc"));
         let all = |usable: fn(&Endpoint) -> bool| {
             let mut found: Vec<_> = slices.iter().flat_map(|slice| addresses(slice, port, usable)).collect();
@@ -54,16 +51,19 @@ impl Backend {
         if backend.endpoints.is_empty() {
             backend.endpoints = all(is_draining);
         }
-        let authorities = backend.endpoints.iter().map(ToString::to_string);
-        backend.authorities = authorities.filter_map(|endpoint| endpoint.parse().ok()).collect();
         backend
     }
 
     /// The endpoints, beginning with another one each time.
-    pub(crate) fn in_turn(&self) -> impl Iterator<Item = &Authority> {
-        let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.authorities.len().max(1);
-        self.authorities.iter().cycle().skip(first).take(self.authorities.len())
+    pub(crate) fn in_turn(&self) -> impl Iterator<Item = SocketAddr> {
+        let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.endpoints.len().max(1);
+        let (before, from) = self.endpoints.split_at(first);
+        from.iter().chain(before).copied()
     }
+}
+
+fn is_tcp(port: &ServicePort) -> bool {
+    port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
 }
 
 fn is_ready(endpoint: &Endpoint) -> bool {

@@ -4,15 +4,13 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::api::networking::v1::Ingress;
-use kube_ctrl_informer::Key;
 use parking_lot::RwLock;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use tokio_rustls::TlsAcceptor;
 
 use crate::Error;
 use crate::gateway::names;
@@ -72,6 +70,16 @@ impl Certificates {
         *self.listeners.write() = Arc::new(listeners);
     }
 
+    /// Ends TLS with these.
+    pub(crate) fn acceptor(self: &Arc<Self>) -> TlsAcceptor {
+        let builder = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()));
+        let builder =
+            builder.with_safe_default_protocol_versions().expect("ring serves the default versions");
+        let mut tls = builder.with_no_client_auth().with_cert_resolver(self.clone());
+        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        Arc::new(tls).into()
+    }
+
     fn find(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
         let hosts = self.hosts.read().clone();
         let listeners = self.listeners.read().clone();
@@ -87,79 +95,5 @@ impl Certificates {
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, client_hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.find(client_hello.server_name())
-    }
-}
-
-/// Secrets that have been read, so that each version is read once, and one that makes no sense changes nothing.
-#[derive(Debug, Default)]
-pub(crate) struct Read(HashMap<Key, (String, Option<Arc<CertifiedKey>>)>);
-
-impl Read {
-    /// What a Secret holds, for a Gateway.
-    pub(crate) fn one(&mut self, key: &Key, secret: &Secret) -> Option<Arc<CertifiedKey>> {
-        let mut read = HashMap::new();
-        let certificate = self.read(key, secret, &mut read);
-        self.0.extend(read);
-        certificate
-    }
-
-    /// Forgets Secrets that are gone.
-    pub(crate) fn retain(&mut self, exists: impl Fn(&Key) -> bool) {
-        self.0.retain(|key, _| exists(key));
-    }
-
-    /// The certificates of Ingresses, the first of which have those that several want.
-    pub(crate) fn hosts(
-        &mut self,
-        ingresses: &[Arc<Ingress>],
-        find: &dyn Fn(&Key) -> Option<Arc<Secret>>,
-    ) -> HashMap<String, Arc<CertifiedKey>> {
-        let (mut hosts, mut wanted) = (HashMap::new(), HashMap::new());
-        for ingress in ingresses {
-            let Some(spec) = &ingress.spec else { continue };
-            for tls in spec.tls.iter().flatten() {
-                let Some(name) = &tls.secret_name else { continue };
-                let key = Key::new(ingress.metadata.namespace.clone().unwrap_or_default(), name);
-                let Some(secret) = find(&key) else { continue };
-                let certificate = self.read(&key, &secret, &mut wanted);
-                let Some(certificate) = certificate else { continue };
-                // Without names it is for all hosts of the rules.
-                let named: Vec<_> = tls.hosts.iter().flatten().collect();
-                let ruled = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
-                let names = if named.is_empty() { ruled.collect() } else { named };
-                for host in names {
-                    hosts.entry(host.to_lowercase()).or_insert_with(|| certificate.clone());
-                }
-            }
-        }
-        self.0 = wanted;
-        hosts
-    }
-
-    fn read(
-        &self,
-        key: &Key,
-        secret: &Secret,
-        wanted: &mut HashMap<Key, (String, Option<Arc<CertifiedKey>>)>,
-    ) -> Option<Arc<CertifiedKey>> {
-        let version = secret.metadata.resource_version.clone().unwrap_or_default();
-        let known = wanted.get(key).or_else(|| self.0.get(key)).cloned();
-        let entry = match known {
-            Some(known) if known.0 == version => known,
-            known => {
-                let data = |name: &str| {
-                    secret.data.as_ref().and_then(|data| data.get(name)).map_or(&[][..], |bytes| &bytes.0)
-                };
-                let read = certified(data("tls.crt"), data("tls.key"));
-                let before = known.and_then(|(_, certificate)| certificate);
-                let read = read.map(Some).unwrap_or_else(|error| {
-                    tracing::warn!(secret = %key, %error, "the certificate stays as it was");
-                    before
-                });
-                (version, read)
-            }
-        };
-        wanted.insert(key.clone(), entry.clone());
-        entry.1
     }
 }

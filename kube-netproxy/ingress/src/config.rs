@@ -15,11 +15,15 @@ pub struct Config {
     /// Whether Gateways are served too, whose classes name the same controller. The client then also has to read namespaces and the kinds of
     /// `gateway.networking.k8s.io`, and to write their status; a cluster may lack these kinds. Default: false.
     pub gateways: bool,
+    /// An address of this machine that Services can lead to. With one, each Gateway gets an address of its own and may listen on any port.
+    /// The client then also has to create, patch and delete Services and EndpointSlices, and no other proxy may serve the same
+    /// controller. Default: none.
+    pub gateway_endpoint: Option<IpAddr>,
     /// Where clients reach this proxy: told in each Ingress's status, and in each Gateway's. Default: none, nothing is told.
     pub addresses: Vec<IpAddr>,
     /// The certificate for names that no Ingress has one for. Default: none, such connections are refused.
     pub fallback: Option<Identity>,
-    /// Connections at a time; more wait. Default: 4096.
+    /// Connections at a time, WebSockets among them; more wait. Default: 4096.
     pub connections: usize,
     /// Bytes of a request's head. Default: 64 KiB.
     pub head_bytes: usize,
@@ -27,7 +31,7 @@ pub struct Config {
     pub idle_timeout: Duration,
     /// Time for an endpoint to accept a connection. Default: 5 s.
     pub connect_timeout: Duration,
-    /// Time for an endpoint to begin its answer. Default: 60 s.
+    /// Time for an endpoint to begin its answer; it begins anew if some of the request's body has passed in it. Default: 60 s.
     pub response_timeout: Duration,
     /// Time for requests under way to end after the shutdown. Default: 10 s.
     pub drain: Duration,
@@ -41,6 +45,7 @@ impl Default for Config {
             controller: "cluster.local/ingress".into(),
             classless: false,
             gateways: false,
+            gateway_endpoint: None,
             addresses: Vec::new(),
             fallback: None,
             connections: 4096,

@@ -29,8 +29,10 @@
 //!   `Prefix`. Of two Ingresses with the same rule the older one has it.
 //! - A default backend gets what no path of its Ingress's hosts takes; that of an Ingress without hosts,
 //!   everything that is left.
-//! - Requests go to the endpoints themselves, in turn. One without a body that finds nobody there goes to the
-//!   next. A port with the `appProtocol` `kubernetes.io/h2c` is spoken to in HTTP/2, as gRPC needs.
+//! - Requests go to the endpoints themselves, in turn. One that finds nobody there goes to the next. One that
+//!   meets a kept connection as it closes is sent again, if it has no body and its method is idempotent.
+//! - A port with the `appProtocol` `kubernetes.io/h2c` is spoken to in HTTP/2, as gRPC needs. WebSockets pass
+//!   through; `CONNECT` and upgrades to HTTP/2 do not.
 //! - `X-Forwarded-For`, `-Host` and `-Proto` say what was seen here; what a client says of itself in them is
 //!   dropped.
 //! - A Secret that makes no sense leaves the certificate as it was. Connections that exist keep theirs.
@@ -42,39 +44,52 @@
 //! # Gateways
 //! - GatewayClass, Gateway, HTTPRoute, GRPCRoute (v1) and ReferenceGrant (v1beta1). [`gateway_definitions`] are
 //!   their definitions, for a cluster that has none.
-//! - A Gateway is served if its class names [`Config::controller`] and has no parameters. Its listeners answer
-//!   at the sockets that the caller opened: `HTTP` at the port of one, `HTTPS` at that of the other. Others are
-//!   told `PortUnavailable` or `UnsupportedProtocol`.
-//! - All Gateways share these sockets. A request belongs to the listener with the most special hostname; what
-//!   no route of it takes is for Ingresses.
+//! - A Gateway is served if its class names [`Config::controller`], and neither has parameters. Its listeners
+//!   speak `HTTP` or `HTTPS`; others are told `UnsupportedProtocol`.
+//! - All Gateways share the sockets that the caller opened, with those listeners that name their ports. A request
+//!   belongs to the listener with the most special hostname; what no route of it takes is for Ingresses.
+//! - With [`Config::gateway_endpoint`] a Gateway that names no address also gets one of its own, the first in its
+//!   status, where only its routes count and any port will do. That is the address of a Service `gateway-NAME-…`
+//!   of type `LoadBalancer` beside it, which leads to further sockets of this proxy, 512 at most in all. Without
+//!   it, listeners on other ports are told `PortUnavailable`.
 //! - Values match exactly or by regular expression, paths also by prefix. An expression has to match the
 //!   whole value, and takes linear time and 256 KiB at most. A rule with one that makes no sense, or with an
 //!   `ExtensionRef`, is dropped, and the route says so.
 //! - Of a mirrored request the copy is given up where it falls behind, and no more than 1024 are under way.
-//! - Retries, session persistence, policies, TLS to endpoints and TLS that passes through are not served. That
+//! - Rules for retries, session persistence, policies, TLS to endpoints and TLS that passes through are not served. That
 //!   an HTTPRoute and a GRPCRoute share a hostname is no conflict here: their rules count together.
 //!
 //! | module | what it is |
 //! |---|---|
 //! | `routes`, `backend` | which endpoints a request goes to |
-//! | `certificates` | Secrets, by host |
-//! | `forward` | one request |
-//! | `listen` | connections |
+//! | `secrets`, `certificates` | Secrets, by host |
+//! | `forward`, `errand`, `head` | one request |
+//! | `listen`, `doors`, `conversation`, `visitor` | sockets, and connections of clients |
+//! | `upstream` | connections to endpoints |
 //! | `gateway` | the Gateway API: from objects to rules, and what a rule does |
 //! | `metrics` | what is counted |
-//! | `driver` | from a cluster to all that |
+//! | `world`, `driver`, `writer` | from a cluster to all that, and back |
 
 mod backend;
 mod certificates;
 mod config;
+mod conversation;
+mod doors;
 mod driver;
+mod errand;
 mod forward;
 mod gateway;
+mod head;
 mod listen;
 mod metrics;
 mod routes;
+mod secrets;
 #[cfg(test)]
 mod tests;
+mod upstream;
+mod visitor;
+mod world;
+mod writer;
 
 pub use backend::Backend;
 pub use certificates::Identity;

@@ -50,23 +50,35 @@ impl Metrics {
         registry.register("connections", "Connections of clients", all.connections.clone());
     }
 
-    pub(crate) fn answered(&self, scheme: &'static str, code: u16, took: Duration) {
-        self.0.requests.get_or_create(&OfAnswer { scheme, code }).inc();
-        self.0.durations.get_or_create(&[("scheme", scheme)]).observe(took.as_secs_f64());
-    }
-
     /// Counts a connection until the value is dropped.
     pub(crate) fn connected(&self, scheme: &'static str) -> Connected {
         self.0.connections.get_or_create(&[("scheme", scheme)]).inc();
-        Connected(self.clone(), scheme)
+        let fine = self.0.requests.get_or_create(&OfAnswer { scheme, code: 200 }).clone();
+        let durations = self.0.durations.get_or_create(&[("scheme", scheme)]).clone();
+        Connected { all: self.0.clone(), scheme, fine, durations }
     }
 }
 
-/// A connection that counts.
-pub(crate) struct Connected(Metrics, &'static str);
+/// A connection that counts, with what most of its requests need already looked up.
+pub(crate) struct Connected {
+    all: Arc<Families>,
+    scheme: &'static str,
+    fine: Counter,
+    durations: Histogram,
+}
+
+impl Connected {
+    pub(crate) fn answered(&self, code: u16, took: Duration) {
+        match code {
+            200 => self.fine.inc(),
+            _ => self.all.requests.get_or_create(&OfAnswer { scheme: self.scheme, code }).inc(),
+        };
+        self.durations.observe(took.as_secs_f64());
+    }
+}
 
 impl Drop for Connected {
     fn drop(&mut self) {
-        self.0.0.connections.get_or_create(&[("scheme", self.1)]).dec();
+        self.all.connections.get_or_create(&[("scheme", self.scheme)]).dec();
     }
 }

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressClass};
 
+use crate::gateway::written;
 use crate::{Backend, Config};
 
 /// The old way to name a class.
@@ -20,7 +21,7 @@ pub type Found = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
 /// The routes of all Ingresses that are served here.
 #[derive(Debug, Default)]
 pub struct Routes {
-    /// By host; a wildcard as it is written, and nothing for rules without a host.
+    /// By host; a wildcard without its star, and nothing for rules without a host.
     hosts: HashMap<String, Host>,
 }
 
@@ -111,7 +112,7 @@ impl Routes {
             self.hosts.entry(String::new()).or_default().default_to(default.as_ref());
         }
         for rule in rules {
-            let host = self.hosts.entry(rule.host.as_deref().unwrap_or_default().to_lowercase()).or_default();
+            let host = self.hosts.entry(written(rule.host.as_deref().unwrap_or_default())).or_default();
             host.default_to(default.as_ref());
             for path in rule.http.iter().flat_map(|http| &http.paths) {
                 // A backend that is no Service is nothing that could be asked.
@@ -125,12 +126,15 @@ impl Routes {
     /// The backend for a host, with or without a port, and a path.
     #[must_use]
     pub fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
-        let host = host_name(host);
-        let wildcard = host.split_once('.').map(|(_, rest)| format!("*.{rest}"));
-        let names = [Some(&*host), wildcard.as_deref(), Some("")].into_iter().flatten();
-        let hosts: Vec<_> = names.filter_map(|name| self.hosts.get(name)).collect();
-        let routes = hosts.iter().find_map(|host| host.paths.iter().find(|route| route.takes(path)));
-        let default = || hosts.iter().find_map(|host| host.default.as_ref());
+        self.by_name(&host_name(host), path)
+    }
+
+    /// The same for a host as rules write it.
+    pub(crate) fn by_name(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
+        let wildcard = host.find('.').and_then(|dot| host.get(dot..));
+        let hosts = || [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get(name?));
+        let routes = hosts().find_map(|host| host.paths.iter().find(|route| route.takes(path)));
+        let default = || hosts().find_map(|host| host.default.as_ref());
         routes.map(|route| &route.backend).or_else(default)
     }
 }

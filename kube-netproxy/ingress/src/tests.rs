@@ -26,7 +26,7 @@ fn rule(host: &str, paths: &[(&str, &str, &str)]) -> Value {
 
 /// Every Service has a port `http`, 80, and an endpoint.
 fn find(namespace: &str, name: &str) -> Found {
-    let service = json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": [{"name": "http", "port": 80}]}});
+    let service = json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": [{"name": "udp", "port": 80, "protocol": "UDP"}, {"name": "http", "port": 80}]}});
     let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": [{"name": "http", "port": 8080}, {"name": "x", "port": 1}],
         "endpoints": [{"addresses": ["10.0.0.1"]}, {"addresses": ["10.0.0.2"], "conditions": {"ready": false}}]});
     (Some(read(service)), vec![read(slice)])

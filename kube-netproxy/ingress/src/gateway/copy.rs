@@ -1,6 +1,8 @@
 //! A request's body on its way to an endpoint, and copies of it on theirs to others.
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -11,7 +13,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use tokio::sync::mpsc;
 
-use crate::forward::BoxError;
+use crate::upstream::BoxError;
 
 /// Parts of a body that a copy may be behind; one that falls further back is given up.
 const BEHIND: usize = 16;
@@ -24,6 +26,8 @@ pub(crate) type Copier = mpsc::Sender<Option<Bytes>>;
 pub(crate) struct Tee {
     body: Incoming,
     copies: Vec<Copier>,
+    /// Set by each part.
+    moved: Arc<AtomicBool>,
 }
 
 /// A copy to be filled.
@@ -40,8 +44,8 @@ pub(super) fn copy() -> (Copier, UnsyncBoxBody<Bytes, BoxError>) {
 }
 
 impl Tee {
-    pub(crate) fn new(body: Incoming, copies: Vec<Copier>) -> Self {
-        Self { body, copies }
+    pub(crate) fn new(body: Incoming, copies: Vec<Copier>, moved: Arc<AtomicBool>) -> Self {
+        Self { body, copies, moved }
     }
 
     fn share(&mut self, part: Option<&Bytes>) {
@@ -58,6 +62,7 @@ impl Body for Tee {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        self.moved.store(true, Ordering::Relaxed);
         match &frame {
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {

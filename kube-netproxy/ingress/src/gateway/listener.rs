@@ -1,6 +1,6 @@
 //! What a Gateway's listeners can do, and which routes they take.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kube::core::{Selector, SelectorExt};
@@ -10,10 +10,11 @@ use serde_json::{Value, json};
 
 use super::grants::{Referrer, permits};
 use super::objects::{GROUP, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Listener, Object, Spec};
-use super::plan::{Ports, Scene};
+use super::plan::Scene;
+use super::ports::{conflict, doors, speaks_http};
 use super::route::Route;
 use super::status::{Condition, Occasion};
-use super::table::written;
+use super::table::{Door, written};
 
 /// A listener that has been looked at.
 #[derive(Debug)]
@@ -21,9 +22,10 @@ pub(super) struct Judged<'a> {
     pub(super) wanted: &'a Listener,
     /// The host as tables write it.
     pub(super) host: String,
-    pub(super) is_encrypted: bool,
+    pub(super) doors: Vec<Door>,
     pub(super) certificates: Vec<Arc<CertifiedKey>>,
-    pub(super) attached: usize,
+    /// Routes by kind and name: one may name a listener twice.
+    pub(super) attached: BTreeSet<(&'static str, String)>,
     kinds: Vec<&'static str>,
     conditions: Vec<Condition>,
 }
@@ -31,47 +33,38 @@ pub(super) struct Judged<'a> {
 const KINDS: [&str; 2] = [HttpRouteSpec::KIND, GrpcRouteSpec::KIND];
 
 impl<'a> Judged<'a> {
-    pub(super) fn new(gateway: &'a Object<GatewaySpec>, wanted: &'a Listener, scene: &Scene<'_>) -> Self {
+    /// `own` names the Gateway if it has an address of its own.
+    pub(super) fn new(
+        gateway: &'a Object<GatewaySpec>,
+        wanted: &'a Listener,
+        own: Option<&Key>,
+        scene: &Scene<'_>,
+    ) -> Self {
         let is_encrypted = wanted.protocol == "HTTPS";
-        let (kinds, wrong_kind) = kinds(wanted);
-        let (certificates, unresolved) = match is_encrypted {
-            true => certificates(gateway, wanted, scene),
-            false => (Vec::new(), None),
+        let ((kinds, wrong_kind), conflict) = (kinds(wanted), conflict(&gateway.spec, wanted));
+        let (certificates, unresolved) =
+            if is_encrypted { certificates(gateway, wanted, scene) } else { (Vec::new(), None) };
+        let (doors, accepted) = match doors(wanted, own, scene.ports) {
+            Ok(_) if conflict.holds || gateway.spec.has_parameters() => {
+                (Vec::new(), Condition::yes("Accepted"))
+            }
+            Ok(doors) => (doors, Condition::yes("Accepted")),
+            Err(refused) => (Vec::new(), refused),
         };
-        let host = |listener: &Listener| written(listener.hostname.as_deref().unwrap_or_default());
-        let same = |other: &&Listener| other.port == wanted.port && host(other) == host(wanted);
-        let conflict = gateway.spec.listeners.iter().filter(same).count() > 1;
-        let conflict = match conflict {
-            true => Condition {
-                kind: "Conflicted",
-                holds: true,
-                reason: "HostnameConflict",
-                message: "another listener of this Gateway has the same port and hostname".into(),
-            },
-            false => Condition::no("Conflicted", "NoConflicts", ""),
-        };
-        let accepted = accepted(wanted, scene.ports);
         let resolved = wrong_kind.or(unresolved).unwrap_or_else(|| Condition::yes("ResolvedRefs"));
         // Without a certificate nobody can be served; of several, some may be missing.
-        let works = accepted.holds && !conflict.holds && (!is_encrypted || !certificates.is_empty());
+        let works = !doors.is_empty() && (!is_encrypted || !certificates.is_empty());
         let programmed = match works {
             true => Condition::yes("Programmed"),
             false => Condition::no("Programmed", "Invalid", "see the other conditions"),
         };
         let conditions = vec![accepted, conflict, resolved, programmed];
-        Self { wanted, host: host(wanted), is_encrypted, certificates, attached: 0, kinds, conditions }
-    }
-
-    fn holds(&self, kind: &str) -> bool {
-        self.conditions.iter().any(|condition| condition.kind == kind && condition.holds)
-    }
-
-    pub(super) fn is_accepted(&self) -> bool {
-        self.holds("Accepted")
+        let host = written(wanted.hostname.as_deref().unwrap_or_default());
+        Self { wanted, host, doors, certificates, attached: BTreeSet::new(), kinds, conditions }
     }
 
     pub(super) fn is_programmed(&self) -> bool {
-        self.holds("Programmed")
+        self.conditions.iter().any(|condition| condition.kind == "Programmed" && condition.holds)
     }
 
     /// Whether routes of this kind and namespace may attach.
@@ -94,37 +87,17 @@ impl<'a> Judged<'a> {
         let old =
             before.as_array().into_iter().flatten().find(|old| old["name"] == self.wanted.name.as_str());
         let kinds: Vec<_> = self.kinds.iter().map(|kind| json!({"group": GROUP, "kind": kind})).collect();
-        json!({"name": self.wanted.name, "supportedKinds": kinds, "attachedRoutes": self.attached,
+        json!({"name": self.wanted.name, "supportedKinds": kinds, "attachedRoutes": self.attached.len(),
             "conditions": occasion.conditions(&self.conditions, &old.map_or(Value::Null, |old| old["conditions"].clone()))})
-    }
-}
-
-fn accepted(wanted: &Listener, ports: Ports) -> Condition {
-    let port = match wanted.protocol.as_str() {
-        "HTTP" => ports.http,
-        "HTTPS" => ports.https,
-        other => {
-            return Condition::no("Accepted", "UnsupportedProtocol", format!("{other} is not served here"));
-        }
-    };
-    if wanted.tls.as_ref().and_then(|tls| tls.mode.as_deref()) == Some("Passthrough") {
-        return Condition::no("Accepted", "UnsupportedProtocol", "TLS always ends here");
-    }
-    match port {
-        Some(port) if u32::from(port) == wanted.port => Condition::yes("Accepted"),
-        Some(port) => {
-            let message = format!("{} is served on port {port} alone", wanted.protocol);
-            Condition::no("Accepted", "PortUnavailable", message)
-        }
-        None => {
-            Condition::no("Accepted", "PortUnavailable", format!("{} is not served here", wanted.protocol))
-        }
     }
 }
 
 /// The kinds of routes that a listener takes, and whether it wants others too.
 fn kinds(wanted: &Listener) -> (Vec<&'static str>, Option<Condition>) {
     let named = &wanted.allowed_routes.kinds;
+    if !speaks_http(wanted) {
+        return (Vec::new(), None);
+    }
     if named.is_empty() {
         return (KINDS.into(), None);
     }

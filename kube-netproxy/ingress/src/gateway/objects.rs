@@ -94,6 +94,13 @@ pub(crate) struct GatewaySpec {
     pub(crate) gateway_class_name: String,
     pub(crate) listeners: Vec<Listener>,
     pub(crate) addresses: Vec<Address>,
+    infrastructure: Value,
+}
+
+impl GatewaySpec {
+    pub(crate) fn has_parameters(&self) -> bool {
+        !self.infrastructure["parametersRef"].is_null()
+    }
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

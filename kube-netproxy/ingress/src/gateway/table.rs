@@ -1,16 +1,31 @@
 //! Finds the rule that takes a request.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+
+use kube_ctrl_informer::Key;
 
 use super::rule::{Asked, Rank, Rule};
 
-/// The rules of all Gateways, for plain and for encrypted connections.
-#[derive(Debug, Default)]
-pub(crate) struct Tables {
-    pub(super) http: Table,
-    pub(super) https: Table,
+/// Where clients come in.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Door {
+    /// Whose own address it is at; none for the sockets that all share.
+    pub(crate) gateway: Option<Key>,
+    /// As clients know it.
+    pub(crate) port: u16,
+    pub(crate) is_encrypted: bool,
 }
+
+impl Door {
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.is_encrypted { "https" } else { "http" }
+    }
+}
+
+/// The rules of all Gateways.
+#[derive(Debug, Default)]
+pub(crate) struct Tables(BTreeMap<Door, Table>);
 
 /// The rules of listeners by the listeners' hosts. Hosts are written without the star of a wildcard; no host is the empty one.
 #[derive(Debug, Default)]
@@ -20,7 +35,7 @@ pub(super) struct Table(HashMap<String, Hosts>);
 type Hosts = HashMap<String, Vec<(Rank, Arc<Rule>)>>;
 
 /// A host as tables write it.
-pub(super) fn written(host: &str) -> String {
+pub(crate) fn written(host: &str) -> String {
     host.strip_prefix('*').unwrap_or(host).to_lowercase()
 }
 
@@ -63,8 +78,11 @@ impl Table {
 }
 
 impl Tables {
-    /// The rule for a request that came over `http` or `https`.
-    pub(crate) fn find(&self, scheme: &str, asked: &Asked<'_>) -> Option<Arc<Rule>> {
-        if scheme == "https" { self.https.find(asked) } else { self.http.find(asked) }
+    pub(super) fn at(&mut self, door: &Door) -> &mut Table {
+        self.0.entry(door.clone()).or_default()
+    }
+
+    pub(crate) fn find(&self, door: &Door, asked: &Asked<'_>) -> Option<Arc<Rule>> {
+        self.0.get(door)?.find(asked)
     }
 }

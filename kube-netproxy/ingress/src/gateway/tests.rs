@@ -1,3 +1,5 @@
+mod listeners;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::filter::{Origin, PathEdit, Redirect};
 use super::{
-    Asked, GrpcRouteSpec, HttpRouteSpec, Object, Patterns, Plan, Ports, Route, Scene, definitions, plan,
+    Asked, Door, GrpcRouteSpec, HttpRouteSpec, Object, Patterns, Plan, Ports, Route, Scene, definitions, plan,
 };
 use crate::Found;
 
@@ -43,6 +45,10 @@ impl World {
     }
 
     fn plan(&self) -> Plan {
+        self.plan_with(false)
+    }
+
+    fn plan_with(&self, has_fronts: bool) -> Plan {
         let (http, grpc) =
             (self.all::<Object<HttpRouteSpec>>("HTTPRoute"), self.all::<Object<GrpcRouteSpec>>("GRPCRoute"));
         let http = http.iter().map(|route| Route::from(&**route));
@@ -50,6 +56,7 @@ impl World {
             controller: CONTROLLER,
             addresses: &["192.0.2.1".parse().unwrap()],
             ports: Ports { http: Some(80), https: Some(443) },
+            has_fronts,
             now: Timestamp::UNIX_EPOCH,
             classes: self.all("GatewayClass"),
             gateways: self.all("Gateway"),
@@ -113,7 +120,9 @@ fn ask(plan: &Plan, method: Method, request: &str) -> String {
         headers.insert("x-test", header.parse().unwrap());
     }
     let asked = Asked { host, path: &path, query, method: &method, headers: &headers };
-    let Some(rule) = plan.tables.find("http", &asked) else { return "-".into() };
+    let Some(rule) = plan.tables.find(&Door { gateway: None, port: 80, is_encrypted: false }, &asked) else {
+        return "-".into();
+    };
     let backend = rule.action.target().and_then(|target| target.backend.clone());
     backend.map_or("nowhere".into(), |backend| {
         backend.name.trim_start_matches("shop/").trim_end_matches(":80").to_owned()

@@ -70,6 +70,10 @@ impl Cluster {
             .iter()
             .find(|(path, _)| request.uri().path().ends_with(**path))
             .map(|(_, kind)| kind);
+        if request.method() == Method::DELETE {
+            self.0.written.send(json!({"deleted": request.uri().path()})).expect("the test is there");
+            return json!({"metadata": {}}).to_string();
+        }
         if request.method() == Method::PATCH {
             let body = request.into_body().collect().await.expect("a body").to_bytes();
             self.0.written.send(serde_json::from_slice(&body).expect("JSON")).expect("the test is there");

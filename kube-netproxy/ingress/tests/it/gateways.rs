@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::Cluster;
 use crate::{Running, ask, ask_securely, backend, secret};
 
-fn object(kind: &str, name: &str, spec: Value) -> Value {
+pub(crate) fn object(kind: &str, name: &str, spec: Value) -> Value {
     let metadata =
         json!({"name": name, "namespace": "shop", "uid": format!("{kind}-{name}"), "resourceVersion": "1"});
     json!({"kind": kind, "metadata": metadata, "spec": spec})

@@ -2,8 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed test panics")]
 
+mod addresses;
 mod cluster;
+mod endpoints;
 mod gateways;
+mod limits;
+mod versions;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -79,12 +83,18 @@ fn secret(name: &str, host: &str, version: u64) -> (Value, Vec<u8>) {
 }
 
 async fn start(endpoints: &[SocketAddr], secrets: Vec<Value>) -> Running {
-    start_on(Vec::new(), endpoints, secrets).await
+    start_with(Setup::default(), endpoints, secrets).await
 }
 
-/// With connections on these runtimes.
-async fn start_on(runtimes: Vec<Handle>, endpoints: &[SocketAddr], secrets: Vec<Value>) -> Running {
-    let service = |name: &str| json!({"metadata": {"name": name, "namespace": "shop", "uid": name, "resourceVersion": "1"}, "spec": {"ports": [{"port": 80}]}});
+#[derive(Default)]
+struct Setup {
+    config: Config,
+    runtimes: Vec<Handle>,
+    app_protocol: Option<&'static str>,
+}
+
+async fn start_with(setup: Setup, endpoints: &[SocketAddr], secrets: Vec<Value>) -> Running {
+    let service = |name: &str| json!({"metadata": {"name": name, "namespace": "shop", "uid": name, "resourceVersion": "1"}, "spec": {"ports": [{"port": 80, "appProtocol": setup.app_protocol}]}});
     let slices = endpoints.iter().enumerate().map(|(at, endpoint)| {
         json!({"metadata": {"name": at.to_string(), "namespace": "shop", "uid": at.to_string(), "resourceVersion": "1",
                 "labels": {"kubernetes.io/service-name": "web"}},
@@ -102,8 +112,8 @@ async fn start_on(runtimes: Vec<Handle>, endpoints: &[SocketAddr], secrets: Vec<
         ("/secrets", secrets),
     ]);
     let addresses = vec!["192.0.2.1".parse().unwrap()];
-    let config = Config { classless: true, addresses, ..Config::default() };
-    let proxy = IngressProxy::new(cluster.client(), config).unwrap().on(runtimes);
+    let config = Config { classless: true, addresses, ..setup.config };
+    let proxy = IngressProxy::new(cluster.client(), config).unwrap().on(setup.runtimes);
     let (mut ready, metrics, shutdown) = (proxy.ready(), proxy.metrics(), CancellationToken::new());
     let listeners =
         (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
@@ -153,7 +163,8 @@ fn thread(end: &CancellationToken) -> Handle {
 #[tokio::test]
 async fn connections_live_on_the_runtimes_in_turn() {
     let ends = [CancellationToken::new(), CancellationToken::new()];
-    let running = start_on(ends.iter().map(thread).collect(), &[backend().await], vec![]).await;
+    let setup = Setup { runtimes: ends.iter().map(thread).collect(), ..Setup::default() };
+    let running = start_with(setup, &[backend().await], vec![]).await;
     let mut streams = Vec::new();
     for _ in 0..2 {
         let mut stream = TcpStream::connect(running.http).await.unwrap();

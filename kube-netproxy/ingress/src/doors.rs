@@ -1,0 +1,98 @@
+//! The sockets of Gateways that have addresses of their own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube_ctrl_informer::Key;
+use tokio::net::TcpListener;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::certificates::{Certificates, Hosts};
+use crate::gateway::{Door, Front};
+use crate::listen::Server;
+use crate::upstream::BoxError;
+use crate::writer::Writer;
+
+/// Whoever may make Gateways must not use up the files of the process.
+const MOST: usize = 512;
+
+/// Those that are open. They close when the value is dropped.
+pub(crate) struct Doors {
+    server: Arc<Server>,
+    ip: IpAddr,
+    open: BTreeMap<Door, Socket>,
+}
+
+struct Socket {
+    port: u16,
+    certificates: Arc<Certificates>,
+    _end: DropGuard,
+}
+
+impl Doors {
+    pub(crate) fn new(server: Arc<Server>, ip: IpAddr) -> Self {
+        Self { server, ip, open: BTreeMap::new() }
+    }
+
+    /// Makes sockets, Services and slices what these Gateways need, and removes the others; says whether that worked.
+    pub(crate) async fn keep(
+        &mut self,
+        fronts: &[Front],
+        services: &[Arc<Service>],
+        writer: &Writer,
+    ) -> bool {
+        let doors: BTreeSet<_> = fronts.iter().flat_map(|front| front.doors.keys()).collect();
+        self.open.retain(|door, _| doors.contains(door));
+        let mut worked = true;
+        for front in fronts {
+            if let Err(error) = self.lead_here(front, writer).await {
+                tracing::warn!(service = %front.key, %error, "cannot give a Gateway its address");
+                worked = false;
+            }
+        }
+        let wanted: BTreeSet<_> = fronts.iter().map(|front| &front.key).collect();
+        for service in
+            services.iter().filter(|one| Front::is_of(one, &self.server.forwarder.config.controller))
+        {
+            let key = Key::from(&service.metadata);
+            if !wanted.contains(&key) && service.metadata.deletion_timestamp.is_none() {
+                worked &= writer.delete::<Service>(&key).await.is_ok();
+            }
+        }
+        worked
+    }
+
+    async fn lead_here(&mut self, front: &Front, writer: &Writer) -> Result<(), BoxError> {
+        let mut sockets = Vec::new();
+        for (door, hosts) in &front.doors {
+            sockets.push(self.socket(door, hosts).await?);
+        }
+        if let Some(service) = front.missing_service(&self.server.forwarder.config.controller, self.ip) {
+            writer.apply::<Service>(&front.key, service).await?;
+        }
+        if let Some(slice) = front.missing_slice(self.ip, &sockets) {
+            writer.apply::<EndpointSlice>(&front.key, slice).await?;
+        }
+        Ok(())
+    }
+
+    /// The port at which a door is served, from now on with these certificates.
+    async fn socket(&mut self, door: &Door, hosts: &Hosts) -> Result<u16, BoxError> {
+        if let Some(socket) = self.open.get(door) {
+            socket.certificates.replace(Hosts::new(), hosts.clone());
+            return Ok(socket.port);
+        }
+        if self.open.len() >= MOST {
+            return Err(format!("Gateways have {MOST} ports already").into());
+        }
+        let (listener, end) = (TcpListener::bind((self.ip, 0)).await?, CancellationToken::new());
+        let (port, certificates) = (listener.local_addr()?.port(), Arc::<Certificates>::default());
+        certificates.replace(Hosts::new(), hosts.clone());
+        self.server.open(listener, door.clone(), &certificates, end.clone());
+        self.open.insert(door.clone(), Socket { port, certificates, _end: end.drop_guard() });
+        Ok(port)
+    }
+}

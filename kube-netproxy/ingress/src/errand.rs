@@ -1,0 +1,116 @@
+//! One request: to an endpoint and back.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use http::header::{CONNECTION, HOST, HeaderValue, UPGRADE};
+use http::{Method, Request, Response, StatusCode, request};
+use http_body::Body;
+use http_body_util::{BodyExt, Either, Full};
+use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use tokio::time::timeout;
+
+use crate::Backend;
+use crate::forward::{Answer, say};
+use crate::gateway::{Copier, Edits, Tee};
+use crate::head::{prepare, strip, translate, wanted_upgrade};
+use crate::upstream::Sent;
+use crate::visitor::Visitor;
+
+/// How a request is to be sent on.
+pub(crate) struct Errand<'a> {
+    pub(crate) visitor: &'a Arc<Visitor>,
+    /// As the client calls the server.
+    pub(crate) host: &'a HeaderValue,
+    /// What the endpoint is told instead.
+    pub(crate) told: Option<&'a str>,
+    /// What is changed in its head at last: what a client names as between neighbours goes before.
+    pub(crate) edits: &'a [&'a Edits],
+    /// The time for an endpoint to begin its answer. It begins anew if some of the request's body has passed in it.
+    pub(crate) patience: Duration,
+    /// Who gets a copy of the body.
+    pub(crate) copies: Vec<Copier>,
+}
+
+/// Set by every part of a body that passes.
+type Moved = Arc<AtomicBool>;
+
+impl Errand<'_> {
+    /// Sends a request to one of the endpoints.
+    pub(crate) async fn run(self, backend: &Backend, mut request: Request<Incoming>) -> Answer {
+        if backend.endpoints.is_empty() {
+            return say(StatusCode::SERVICE_UNAVAILABLE, "the service has no endpoints");
+        }
+        let protocol = wanted_upgrade(&request);
+        let upgrade = protocol.is_some().then(|| hyper::upgrade::on(&mut request));
+        let (mut head, body) = request.into_parts();
+        if head.method == Method::CONNECT || self.rewrite(&mut head, protocol, backend).is_none() {
+            return say(StatusCode::BAD_REQUEST, "this cannot be asked of a service");
+        }
+        let (body, moved) = watched(body, self.copies);
+        let mut sent = pin!(self.visitor.pool.send(backend, Request::from_parts(head, body)));
+        loop {
+            match timeout(self.patience, sent.as_mut()).await {
+                Ok(Some(response)) => return finish(response, upgrade, self.visitor),
+                Ok(None) => return say(StatusCode::BAD_GATEWAY, "the service cannot be reached"),
+                Err(_) if moved.as_ref().is_some_and(|moved| moved.swap(false, Ordering::Relaxed)) => {}
+                Err(_) => return too_late(),
+            }
+        }
+    }
+
+    fn rewrite(
+        &self,
+        head: &mut request::Parts,
+        upgrade: Option<HeaderValue>,
+        backend: &Backend,
+    ) -> Option<()> {
+        prepare(&mut head.headers, self.visitor, self.host);
+        if let Some(told) = self.told {
+            head.headers.insert(HOST, told.parse().ok()?);
+        }
+        self.edits.iter().for_each(|edits| edits.apply(&mut head.headers));
+        if let Some(protocol) = upgrade {
+            head.headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+            head.headers.insert(UPGRADE, protocol);
+        }
+        translate(head, backend.http2)
+    }
+}
+
+pub(crate) fn too_late() -> Answer {
+    say(StatusCode::GATEWAY_TIMEOUT, "the service does not answer in time")
+}
+
+fn watched(body: Incoming, copies: Vec<Copier>) -> (Sent, Option<Moved>) {
+    if body.is_end_stream() {
+        return (Sent::default(), None);
+    }
+    let moved = Moved::default();
+    (Sent(Some(Tee::new(body, copies, moved.clone()).boxed_unsync())), Some(moved))
+}
+
+fn finish(mut response: Response<Incoming>, client: Option<OnUpgrade>, visitor: &Arc<Visitor>) -> Answer {
+    // An endpoint's HTTP/1.0 would end the client's connection too.
+    *response.version_mut() = http::Version::HTTP_11;
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        strip(response.headers_mut());
+        return response.map(Either::Left);
+    }
+    let Some(client) = client else {
+        return say(StatusCode::BAD_GATEWAY, "the service changed the protocol without being asked");
+    };
+    tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response), visitor.clone()));
+    response.map(|_| Either::Right(Full::default()))
+}
+
+async fn tunnel(client: OnUpgrade, endpoint: OnUpgrade, _counted: Arc<Visitor>) {
+    if let Ok((client, endpoint)) = tokio::try_join!(client, endpoint) {
+        // Either side may end as it likes; there is nobody to tell.
+        let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(endpoint)).await;
+    }
+}
