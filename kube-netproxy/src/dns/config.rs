@@ -7,6 +7,7 @@ use std::time::Duration;
 use hickory_proto::rr::Name;
 use ipnet::IpNet;
 
+use super::Shortcuts;
 use crate::{Error, Result};
 
 /// Settings of cluster DNS.
@@ -18,6 +19,10 @@ pub struct Config {
     pub upstreams: Vec<SocketAddr>,
     /// Servers that know a domain better, by its name: `corp.example` and all names below it are asked of these alone. Default: none.
     pub stub_domains: BTreeMap<String, Vec<SocketAddr>>,
+    /// How far search lists are followed for [pods that are known](super::Dns::with_pods_of). Default: to names of the cluster.
+    pub shortcuts: Shortcuts,
+    /// The node's own search list, which its pods have after the cluster's domains. Default: none.
+    pub search_domains: Vec<String>,
     /// Whom the server is for, by address; questions of others are refused. Default: empty, for everybody who reaches it.
     pub clients: Vec<IpNet>,
     /// Seconds for which clients may keep answers about the cluster. Default: 30.
@@ -42,6 +47,8 @@ impl Default for Config {
             cluster_domain: "cluster.local".into(),
             upstreams: Vec::new(),
             stub_domains: BTreeMap::new(),
+            shortcuts: Shortcuts::default(),
+            search_domains: Vec::new(),
             clients: Vec::new(),
             ttl: 30,
             upstream_timeout: Duration::from_secs(2),
@@ -89,6 +96,18 @@ impl Config {
         Ok(stubs)
     }
 
+    /// The search list as names, and the root; empty where nobody follows it.
+    pub(super) fn search(&self) -> Result<Vec<Name>> {
+        let domains = self
+            .search_domains
+            .iter()
+            .map(String::as_str)
+            .chain(["."])
+            .filter(|_| self.shortcuts == Shortcuts::All);
+        let names: std::result::Result<_, _> = domains.map(Name::from_ascii).collect();
+        names.map_err(|error| Error::Invalid { field: "search_domains", reason: error.to_string() })
+    }
+
     /// Says whether the values make sense.
     ///
     /// # Errors
@@ -96,6 +115,7 @@ impl Config {
     pub fn validate(&self) -> Result<()> {
         self.domain()?;
         self.stubs()?;
+        self.search()?;
         for (field, value) in [("in_flight", self.in_flight), ("connections", self.connections)] {
             if value == 0 {
                 return Err(Error::Invalid { field, reason: "must be more than zero".into() });

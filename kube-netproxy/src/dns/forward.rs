@@ -12,9 +12,9 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use super::Config;
 use super::cache::Cache;
 use super::reply::UDP_LIMIT;
+use super::{Config, Shortcuts};
 use crate::Result as Settled;
 
 /// How often the list of servers is gone through.
@@ -26,6 +26,9 @@ const SUSPICION: Duration = Duration::from_secs(10);
 /// Asks other servers, within bounds.
 #[derive(Debug)]
 pub(super) struct Forwarder {
+    pub(super) shortcuts: Shortcuts,
+    /// What pods append to a name after the cluster's domains; the root is last.
+    pub(super) search: Vec<Name>,
     upstreams: Vec<SocketAddr>,
     /// The longest names first.
     stubs: Vec<(Name, Vec<SocketAddr>)>,
@@ -42,6 +45,8 @@ impl Forwarder {
     /// [`crate::Error::Invalid`] for the stub domains.
     pub(super) fn new(config: &Config, random: fastrand::Rng) -> Settled<Self> {
         Ok(Self {
+            shortcuts: config.shortcuts,
+            search: config.search()?,
             upstreams: config.upstreams.clone(),
             stubs: config.stubs()?,
             silent: Mutex::default(),

@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::driver::{Outcome, Resolver};
 use super::reply::{self, Request};
+use super::resolver::{Outcome, Resolver};
 
 /// Serves UDP for as long as the future lives.
 pub(super) async fn udp(socket: UdpSocket, resolver: Arc<Resolver>) {
@@ -28,9 +28,9 @@ pub(super) async fn udp(socket: UdpSocket, resolver: Arc<Resolver>) {
                 match resolver.answer(client.ip(), request, query) {
                     Outcome::Now(response) => send(&socket, client, response, limit).await,
                     Outcome::Later(later) => {
-                        let (socket, resolver) = (socket.clone(), resolver.clone());
+                        let socket = socket.clone();
                         tokio::spawn(async move {
-                            let response = resolver.finish(later).await;
+                            let response = later.await;
                             send(&socket, client, response, limit).await;
                         });
                     }
@@ -80,7 +80,7 @@ async fn converse(mut stream: TcpStream, client: IpAddr, resolver: &Resolver, id
             Request::Done(response) => response,
             Request::Question(request, query) => match resolver.answer(client, request, query) {
                 Outcome::Now(response) => response,
-                Outcome::Later(later) => resolver.finish(later).await,
+                Outcome::Later(later) => later.await,
             },
         };
         let bytes = reply::write(response, u16::MAX)?;

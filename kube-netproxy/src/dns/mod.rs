@@ -4,9 +4,10 @@
 //! one up to date from a cluster, speaks DNS over sockets that the caller opened, and forwards what is not the cluster's.
 //!
 //! Answers of others are kept for as long as they hold, also that there is no such name. A server that does not answer is asked after the others for a
-//! while. Stub domains have servers of their own.
+//! while. Stub domains have servers of their own. A [ConfigMap](Dns::with_config_map) can name all these servers, and
+//! [pods that are known](Dns::with_pods_of) get [`Shortcuts`] through their search lists.
 //!
-//! It does no DNSSEC, no zone transfers, and does not follow the search list of clients.
+//! It does no DNSSEC and no zone transfers.
 //!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> std::io::Result<()> {
@@ -22,15 +23,20 @@
 //! # }
 //! ```
 
+mod amend;
 mod cache;
 mod config;
 mod driver;
 mod entry;
+mod follow;
 mod forward;
 mod listen;
 mod records;
 mod reply;
+mod resolver;
+mod search;
 
 pub use config::Config;
 pub use driver::Dns;
 pub use records::{Answer, Records};
+pub use search::Shortcuts;

@@ -45,7 +45,7 @@ pub enum Answer {
 /// What is known about the cluster: services and their endpoints.
 #[derive(Debug, Clone)]
 pub struct Records {
-    domain: Name,
+    pub(super) domain: Name,
     ttl: u32,
     serial: u32,
     services: HashMap<String, Service>,
@@ -148,6 +148,10 @@ impl Records {
         }
     }
 
+    pub(super) fn has_service(&self, namespace: &str, name: &str) -> bool {
+        self.entries.contains_key(&format!("{namespace}/{name}"))
+    }
+
     /// Answers a question.
     #[must_use]
     pub fn lookup(&self, name: &Name, kind: RecordType) -> Answer {
@@ -176,13 +180,13 @@ impl Records {
         if !self.domain.zone_of(name) {
             return self.lookup_reverse(name, kind);
         }
-        let depth = usize::from(name.num_labels() - self.domain.num_labels());
+        let depth = name.iter().len() - self.domain.iter().len();
         let labels: Vec<String> =
             name.iter().take(depth).map(|label| String::from_utf8_lossy(label).to_lowercase()).collect();
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
         match labels.as_slice() {
             [] => self.apex(name, kind),
-            ["svc" | "pod"] => nothing(),
+            ["svc" | "pod"] | [_, "pod"] => nothing(),
             ["dns-version"] if kind == RecordType::TXT => {
                 answers(vec![self.record(name, RData::TXT(TXT::new(vec![VERSION.into()])))])
             }
@@ -217,6 +221,7 @@ impl Records {
             return self.external(name, below, target);
         }
         match below {
+            _ if entry.kind == Kind::Headless && entry.hosts.is_empty() => Answer::NoName,
             [] if kind == RecordType::SRV => self.srv(name, name, entry, &|_| true),
             [] => self.addresses(name, &entry.addresses(), kind),
             [port, protocol] => match (port.strip_prefix('_'), protocol.strip_prefix('_')) {

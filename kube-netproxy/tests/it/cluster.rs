@@ -14,6 +14,8 @@ pub(crate) struct Cluster {
     services: Arc<Kind>,
     slices: Arc<Kind>,
     ranges: Arc<Kind>,
+    pods: Arc<Kind>,
+    maps: Arc<Kind>,
 }
 
 struct Kind {
@@ -31,7 +33,9 @@ impl Kind {
 
 impl Cluster {
     pub(crate) fn new(services: Vec<Value>, slices: Vec<Value>) -> Self {
-        Self { services: Kind::new(services), slices: Kind::new(slices), ranges: Kind::new(vec![]) }
+        let [services, slices, ranges, pods, maps] =
+            [services, slices, vec![], vec![], vec![]].map(Kind::new);
+        Self { services, slices, ranges, pods, maps }
     }
 
     /// With these ServiceCIDRs.
@@ -53,6 +57,8 @@ impl Cluster {
         let kind = match () {
             () if object["addressType"].is_string() => &self.slices,
             () if object["spec"]["cidrs"].is_array() => &self.ranges,
+            () if object["kind"] == "Pod" => &self.pods,
+            () if object["kind"] == "ConfigMap" => &self.maps,
             () => &self.services,
         };
         kind.events.send(json!({"type": event, "object": object})).expect("the watch is there");
@@ -62,6 +68,8 @@ impl Cluster {
         let kind = match () {
             () if uri.contains("/servicecidrs") => &self.ranges,
             () if uri.contains("/services") => &self.services,
+            () if uri.contains("/pods") => &self.pods,
+            () if uri.contains("/configmaps") => &self.maps,
             () => &self.slices,
         };
         if uri.contains("watch=true") {

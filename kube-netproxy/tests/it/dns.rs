@@ -1,5 +1,7 @@
 //! Cluster DNS over real sockets on the loopback interface.
 
+mod followed;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,13 +37,14 @@ async fn start(config: Config) -> Server {
         (UdpSocket::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let addresses = (udp.local_addr().unwrap(), tcp.local_addr().unwrap());
     let dns = Dns::with_random(cluster.client(), config, fastrand::Rng::with_seed(7)).unwrap();
+    let dns = dns.with_pods_of("here").with_config_map("kube-system", "kube-dns");
     let (mut ready, shutdown) = (dns.ready(), CancellationToken::new());
     tokio::spawn(dns.run(udp, tcp, shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
     Server { cluster, udp: addresses.0, tcp: addresses.1, _shutdown: shutdown.drop_guard() }
 }
 
-fn question(name: &str, kind: RecordType) -> Message {
+pub(crate) fn question(name: &str, kind: RecordType) -> Message {
     let mut message = Message::new(4711, MessageType::Query, OpCode::Query);
     message.metadata.recursion_desired = true;
     message.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
@@ -64,7 +67,7 @@ async fn ask(server: SocketAddr, name: &str, kind: RecordType) -> Message {
     response
 }
 
-fn data(response: &Message) -> Vec<String> {
+pub(crate) fn data(response: &Message) -> Vec<String> {
     response.answers.iter().map(|record| record.data.to_string()).collect()
 }
 

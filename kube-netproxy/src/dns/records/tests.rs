@@ -36,6 +36,7 @@ fn cluster() -> Records {
                 json!({"clusterIP": "10.96.0.10", "clusterIPs": ["10.96.0.10", "fd00::10"], "ports": ports}),
             ),
             service("db", json!({"clusterIP": "None", "ports": [{"name": "http", "port": 80}]})),
+            service("idle", json!({"clusterIP": "None"})),
             service("out", json!({"type": "ExternalName", "externalName": "example.com"})),
             service(
                 "inner",
@@ -95,6 +96,9 @@ fn answers_follow_the_specification() {
     check("x.web.default.svc.cluster.local.", A, "no name");
     check("a.b.c.web.default.svc.cluster.local.", A, "no name");
 
+    check("idle.default.svc.cluster.local.", A, "no name");
+    check("*.cluster.local.", A, "no name");
+    check("default.pod.cluster.local.", A, "");
     check("db.default.svc.cluster.local.", A, "10.0.1.2, 10.0.1.3");
     check("db.default.svc.cluster.local.", AAAA, "fd01::2");
     check("db-0.db.default.svc.cluster.local.", A, "10.0.1.2");
