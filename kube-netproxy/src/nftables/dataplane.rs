@@ -22,6 +22,10 @@ use crate::{
 ///
 /// Needs `CAP_NET_ADMIN` in that namespace and a kernel of 5.13 or newer with `nf_tables` and its NAT, FIB, REJECT and NUMGEN
 /// expressions. Rules stay in force when the value is dropped; [`Dataplane::cleanup`] removes them.
+///
+/// A table that begins with more than 4,096 ports of Services has room for four times as many, and for four times their endpoints. Beyond that
+/// it is made anew in one transaction: connections stay, session affinity begins again. While anybody else on the machine listens to changes of
+/// the packet filter, another value of this type too, the kernel spends a page of memory on each element of a transaction.
 #[derive(Debug)]
 pub struct Nftables {
     inner: Arc<Mutex<Inner>>,
@@ -147,11 +151,10 @@ impl Dataplane for Nftables {
         }
         let base = self.inner.lock().state.version;
         let job = Job::new(ruleset, base);
-        let complete = job.complete;
         let done = match self.blocking(move |inner| inner.run(job)).await {
-            // Somebody else changed our table, say by flushing all tables. Build it anew, at once.
-            Err(Error::Refused { message, source }) if !complete => {
-                tracing::warn!(message, %source, "the kernel's tables are not as they were left, rebuilding them");
+            // Somebody else changed our table, say by flushing all tables, or it is full. Build it anew, at once.
+            Err(Error::Refused { message, source }) if base.is_some() => {
+                tracing::warn!(message, %source, "the kernel's tables are full or not as they were left, rebuilding them");
                 let job = Job::new(ruleset, None);
                 self.blocking(move |inner| inner.run(job)).await
             }

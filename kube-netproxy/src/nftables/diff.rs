@@ -11,6 +11,7 @@ use super::element::{Elements, Entry, Step, encode_address, encode_chain, encode
 use super::expr::Verdict;
 use super::layout::{Layout, map};
 use super::object::{Operation, TABLE, Writer};
+use super::room::Room;
 use crate::netlink::Batch;
 use crate::{Backend, Config, Destination, Family, Frontend, FrontendKey, Masquerade, Target};
 
@@ -151,7 +152,10 @@ impl Table {
     /// Writes the change into the batch and takes it for done; after a failure the table has to be thrown away.
     pub(super) fn change(&mut self, wanted: &[Wanted], batch: &mut Batch) -> Cost {
         let mut writer = Writer { batch, family: self.layout.family, table: TABLE };
-        if !self.exists {
+        // A table that has only held traffic back so far loses nothing by being made anew.
+        let is_unused = self.chains.is_empty() && self.hairpin.is_empty();
+        let room = is_unused.then(|| Room::for_all(wanted)).flatten();
+        if !self.exists || room.is_some() {
             if wanted.is_empty() && !self.layout.guards() {
                 return Cost::default();
             }
@@ -159,7 +163,7 @@ impl Table {
             writer.new_table();
             writer.delete_table();
             writer.new_table();
-            self.fill(&mut writer);
+            self.fill(room, &mut writer);
         }
         let mut plan = Plan::default();
         for change in wanted {
@@ -181,14 +185,14 @@ impl Table {
         }
         let mut writer = Writer { batch, family: self.layout.family, table: TABLE };
         writer.first_table();
-        self.fill(&mut writer);
+        self.fill(None, &mut writer);
         true
     }
 
     /// Makes what is always there.
-    fn fill(&mut self, writer: &mut Writer<'_>) {
+    fn fill(&mut self, room: Option<Room>, writer: &mut Writer<'_>) {
         for (id, shape) in (1..).zip(self.layout.maps()) {
-            writer.map(&shape, id);
+            writer.map(&shape.within(room), id);
         }
         let chains = self.layout.chains();
         for chain in &chains {

@@ -1,6 +1,6 @@
 //! The fixed part of a table: its maps, its hooks, and the rules that lead into them.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 
@@ -154,26 +154,14 @@ impl Layout {
         };
         let mut rules = vec![self.guard(), finish(vec![], false)];
         let mut local = is_kind(LOCAL, Side::Destination);
-        if self.node_ports.is_empty() {
-            let loopback = match self.family {
-                Family::V4 => "127.0.0.0/8",
-                Family::V6 => "::1/128",
-            };
-            local.extend(
-                loopback
-                    .parse()
-                    .ok()
-                    .into_iter()
-                    .flat_map(|net| self.belongs(Side::Destination, &net, false)),
-            );
-            rules.push(finish(local, true));
-        } else {
-            for net in &self.node_ports {
-                let mut rule = local.clone();
-                rule.extend(self.belongs(Side::Destination, net, true));
-                rules.push(finish(rule, true));
-            }
-        }
+        let loopback = match self.family {
+            Family::V4 => IpNet::new_assert(Ipv4Addr::LOCALHOST.into(), 8),
+            Family::V6 => IpNet::new_assert(Ipv6Addr::LOCALHOST.into(), 128),
+        };
+        local.extend(self.belongs(Side::Destination, &loopback, false));
+        let listed = self.node_ports.iter().map(|net| self.belongs(Side::Destination, net, true));
+        let ranges = listed.chain(self.node_ports.is_empty().then(Vec::new));
+        rules.extend(ranges.map(|range| finish([local.clone(), range].concat(), true)));
         rules
     }
 

@@ -18,7 +18,7 @@
 //!   is refused or dropped in the chain `stray`.
 //!
 //! A chain that nothing leads to any more stays until there are 64 of them. Otherwise the tables depend on the ruleset alone, not on what was
-//! before, but for the order of endpoints.
+//! before, but for the order of endpoints and the sizes of large maps (see `room`).
 //!
 //! Network policies have tables of their own, `kube-netpolicy`; see `policy`.
 //!
@@ -33,5 +33,6 @@ mod expr;
 mod layout;
 mod object;
 mod policy;
+mod room;
 
 pub use dataplane::Nftables;

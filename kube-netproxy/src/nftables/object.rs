@@ -2,6 +2,7 @@
 
 use super::expr::{Expr, number};
 use super::layout::map;
+use super::room::Room;
 use crate::Family;
 use crate::netlink::{Attributes, Batch, Header, flags};
 
@@ -63,6 +64,8 @@ pub(super) struct MapShape<'a> {
     data: Data,
     /// For maps that packets fill: the most elements.
     limit: Option<u32>,
+    /// The same for others, if they are not to grow.
+    size: Option<u32>,
     /// Elements are ranges in every part of the key.
     ranges: bool,
 }
@@ -115,7 +118,15 @@ fn described(out: &mut Attributes<'_>, fields: &[Field], family: Family) {
 impl<'a> MapShape<'a> {
     /// A set of addresses.
     pub(super) fn addresses(name: &'a str, family: Family) -> Self {
-        Self { name, family, key: &[Field::Address], data: Data::None, limit: None, ranges: false }
+        Self {
+            name,
+            family,
+            key: &[Field::Address],
+            data: Data::None,
+            limit: None,
+            size: None,
+            ranges: false,
+        }
     }
 
     /// A set of pairs of addresses.
@@ -132,7 +143,7 @@ impl<'a> MapShape<'a> {
     pub(super) fn all(family: Family, limit: u32) -> Vec<Self> {
         use Field::{Address, Port, Protocol, Slot};
         let service: &[Field] = &[Address, Protocol, Port];
-        let map = |name, key, data| Self { name, family, key, data, limit: None, ranges: false };
+        let map = |name, key, data| Self { name, family, key, data, limit: None, size: None, ranges: false };
         vec![
             map(map::CHAINS, &[Slot], Data::Verdict),
             map(map::TARGETS, &[Slot], Data::Verdict),
@@ -150,6 +161,10 @@ impl<'a> MapShape<'a> {
                 ..map(map::AFFINITY, &[Address, Address, Protocol, Port], Data::Number)
             },
         ]
+    }
+
+    pub(super) fn within(self, room: Option<Room>) -> Self {
+        Self { size: room.and_then(|room| room.of(self.name)), ..self }
     }
 
     fn encode(&self, table: &str, id: u32, out: &mut Attributes<'_>) {
@@ -180,7 +195,7 @@ impl<'a> MapShape<'a> {
             Data::Number => described(out, &[Field::Slot], self.family),
             Data::Endpoint => described(out, &[Field::Address, Field::Port], self.family),
         }
-        if let Some(limit) = self.limit {
+        if let Some(limit) = self.limit.or(self.size) {
             out.nested(9, |desc| desc.number(1, limit));
         }
         if self.ranges {

@@ -6,12 +6,14 @@
 mod cluster;
 mod dns;
 mod driver;
+mod families;
 mod history;
 mod lasting;
 mod network;
 mod nftables;
 mod objects;
 mod policies;
+mod room;
 mod safety;
 mod sctp;
 mod tables;
