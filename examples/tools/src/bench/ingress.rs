@@ -3,6 +3,7 @@
 
 mod nginx;
 mod ours;
+mod relay;
 mod traffic;
 
 use std::net::SocketAddr;
@@ -16,9 +17,9 @@ use ours::{Ours, Threads};
 use traffic::ask;
 
 /// Requests of one round.
-const REQUESTS: usize = 100_000;
+const REQUESTS: usize = 20_000;
 /// Times that each is asked, in turn; the median counts. One round before warms up.
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 9;
 /// The address of everything: endpoints may not be on the loopback range.
 const ADDRESS: [u8; 4] = [192, 0, 2, 7];
 
@@ -30,7 +31,7 @@ trait Proxy {
     fn used(&self) -> Result<Duration, Failure>;
 }
 
-/// Requests for each second of processor time, where connections live on threads that share no work, and on others.
+/// Requests for each second of processor time: on one thread, on threads that share no work, on others, and of a bare relay.
 ///
 /// # Errors
 /// If this process may not make network namespaces, or an answer is wrong.
@@ -42,13 +43,16 @@ pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Figure>, Failure>
     place.sh(&format!("ip address add {}/32 dev lo", std::net::Ipv4Addr::from(ADDRESS)))?;
     let server = place.run(traffic::serve)??;
     let client = ours::cluster(server).await?;
+    let single = Ours::start(&place, client.clone(), Threads::One).await?;
+    let relay = relay::Relay::start(&place, server).await?;
     let ours = Ours::start(&place, client.clone(), Threads::Own).await?;
     let shared = Ours::start(&place, client, Threads::Shared).await?;
     let nginx = match peer_bin {
         Some(dir) => Some(nginx::Nginx::start(&place, &dir.join("nginx"), server).await?),
         None => None,
     };
-    let mut proxies: Vec<(&dyn Proxy, Vec<f64>)> = vec![(&ours, Vec::new()), (&shared, Vec::new())];
+    let mut proxies: Vec<(&dyn Proxy, Vec<f64>)> =
+        [&single as &dyn Proxy, &ours, &shared, &relay].map(|proxy| (proxy, Vec::new())).into();
     proxies.extend(nginx.as_ref().map(|nginx| (nginx as &dyn Proxy, Vec::new())));
     for round in 0..=ROUNDS {
         for (proxy, found) in &mut proxies {
@@ -56,7 +60,8 @@ pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Figure>, Failure>
         }
     }
     let mut medians = proxies.into_iter().map(|(_, found)| super::netproxy::median(found));
-    let names = ["ingress/requests-per-core", "ingress/on-shared-threads-requests-per-core"];
+    let names = ["on-one-thread-", "", "on-shared-threads-", "bare-relay-"]
+        .map(|how| format!("ingress/{how}requests-per-core"));
     let figures: Vec<_> =
         names.into_iter().zip(&mut medians).map(|(name, ours)| Figure::new(name, ours)).collect();
     let peer = medians.next();
@@ -77,4 +82,17 @@ pub(crate) fn processor_time(thread: &str) -> Result<Duration, Failure> {
     let path = format!("/proc/{thread}/schedstat");
     let text = std::fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
     Ok(Duration::from_nanos(text.split_whitespace().next().unwrap_or_default().parse()?))
+}
+
+/// That of all threads of this process whose names begin so.
+fn time_of_threads(name: &str) -> Result<Duration, Failure> {
+    let mut sum = Duration::ZERO;
+    for thread in std::fs::read_dir("/proc/self/task")? {
+        let thread = format!("self/task/{}", thread?.file_name().display());
+        // One of the clients' may just have ended.
+        if std::fs::read_to_string(format!("/proc/{thread}/comm")).is_ok_and(|its| its.starts_with(name)) {
+            sum += processor_time(&thread)?;
+        }
+    }
+    Ok(sum)
 }

@@ -17,13 +17,15 @@ use serde_json::{from_value, json};
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{ADDRESS, Proxy, processor_time};
+use super::{ADDRESS, Proxy, time_of_threads};
 use crate::Failure;
 use crate::netproxy::place::Place;
 
 /// The threads that connections live on.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Threads {
+    /// One, as nginx has here.
+    One,
     /// One for each processor that shares no work, as `cluster` has them.
     Own,
     /// As many that take work from each other.
@@ -34,6 +36,7 @@ impl Threads {
     /// What they are called.
     fn name(self) -> &'static str {
         match self {
+            Self::One => "single",
             Self::Own => "ingress",
             Self::Shared => "shared",
         }
@@ -53,14 +56,17 @@ impl Ours {
     pub(super) async fn start(place: &Place, client: Client, threads: Threads) -> Result<Self, Failure> {
         // Threads stay in the namespace in which they begin, and connect to servers there.
         let (runtime, cores) = match threads {
-            Threads::Own => (None, Some(place.run(move || Cores::start(threads.name()))??)),
+            Threads::One | Threads::Own => (None, Some(place.run(move || Cores::start(threads.name()))??)),
             Threads::Shared => {
                 let mut builder = Builder::new_multi_thread();
                 builder.enable_all().thread_name(threads.name());
                 (Some(place.run(move || builder.build())??), None)
             }
         };
-        let lanes = cores.as_ref().map(Cores::runtimes).unwrap_or_default();
+        let mut lanes = cores.as_ref().map(Cores::runtimes).unwrap_or_default();
+        if matches!(threads, Threads::One) {
+            lanes.truncate(1);
+        }
         let runtime_of_all = runtime.as_ref().map(|runtime| runtime.handle().clone());
         let here = lanes.first().cloned().or(runtime_of_all).ok_or("a machine without processors")?;
         let (listener, shutdown) =
@@ -117,13 +123,6 @@ impl Proxy for Ours {
     }
 
     fn used(&self) -> Result<Duration, Failure> {
-        let mut sum = Duration::ZERO;
-        for thread in std::fs::read_dir("/proc/self/task")? {
-            let thread = format!("self/task/{}", thread?.file_name().display());
-            if std::fs::read_to_string(format!("/proc/{thread}/comm"))?.starts_with(self.threads.name()) {
-                sum += processor_time(&thread)?;
-            }
-        }
-        Ok(sum)
+        time_of_threads(self.threads.name())
     }
 }
