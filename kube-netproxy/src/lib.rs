@@ -66,5 +66,5 @@ pub use ruleset::{
     Backend, Change, Changes, Destination, Family, Frontend, FrontendKey, Guarded, Masquerade, Protocol,
     Ruleset, ServiceRules, Target, Version,
 };
-pub use settings::{LocalTraffic, Mode, NodePorts, Settings};
+pub use settings::{LocalTraffic, Mode, NodePorts, Settings, Tracking};
 pub use userspace::{Userspace, UserspaceConfig};

@@ -31,7 +31,7 @@ pub(super) struct Document {
     pub(super) mode: String,
     pub(super) nftables: Rules,
     pub(super) node_port_addresses: Vec<String>,
-    /// What has no effect here: other modes, limits of connection tracking, logs, profiling, feature gates.
+    /// Limits of connection tracking, and what has no effect here: other modes, logs, profiling, feature gates.
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,
 }

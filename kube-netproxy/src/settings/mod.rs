@@ -3,6 +3,7 @@
 mod document;
 #[cfg(test)]
 mod tests;
+mod tracking;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -15,10 +16,11 @@ use serde_json::Value;
 
 use crate::{Config, Error, Result};
 use document::{API_VERSION, Document, KIND, Rules};
+pub use tracking::Tracking;
 
 /// What a `KubeProxyConfiguration` of `kubeproxy.config.k8s.io/v1alpha1` says about a proxy and the process around it.
 ///
-/// Read and without effect are: the limits of connection tracking, which stay the machine's; the modes' own sections but for masquerading
+/// Read and without effect are: the modes' own sections but for masquerading
 /// and the pace; feature gates, logs, profiling, the OOM score, and rate limits of the client. Rules are applied 10 ms after the last time
 /// at the earliest, where upstream waits for a second unless told otherwise.
 #[derive(Debug, Clone)]
@@ -46,6 +48,8 @@ pub struct Settings {
     pub node_ports: NodePorts,
     /// A proxy that has not applied a change for twice this time is unwell.
     pub sync_period: Duration,
+    /// What the process is to set in the kernel.
+    pub tracking: Tracking,
     document: Document,
 }
 
@@ -229,6 +233,7 @@ fn read(document: Document, complaints: &mut Complaints) -> Settings {
         local_traffic,
         node_ports,
         sync_period: complaints.duration("SyncPeriod", &rules.sync_period),
+        tracking: Tracking::read(document.rest.get("conntrack").unwrap_or(&Value::Null), complaints),
         document,
     }
 }

@@ -8,6 +8,7 @@ use kube_netproxy::Settings;
 use serde_json::json;
 
 use crate::ignored;
+use crate::tracking::TrackingFlags;
 
 /// Carries traffic for Services to their endpoints.
 #[derive(Parser)]
@@ -87,6 +88,8 @@ struct DocumentFlags {
     /// Changes that wait for twice this time make the proxy unwell [default: 30s].
     #[arg(long, value_name = "DURATION")]
     iptables_sync_period: Option<String>,
+    #[command(flatten)]
+    tracking: TrackingFlags,
 }
 
 impl Flags {
@@ -130,7 +133,7 @@ impl DocumentFlags {
         let cluster = (!self.cluster_cidr.is_empty()).then(|| self.cluster_cidr.join(","));
         let document = json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
             "clientConnection": {"kubeconfig": self.kubeconfig}, "mode": self.proxy_mode, "iptables": rules, "nftables": rules,
-            "clusterCIDR": cluster, "detectLocalMode": self.detect_local_mode,
+            "conntrack": self.tracking.section(), "clusterCIDR": cluster, "detectLocalMode": self.detect_local_mode,
             "detectLocal": {"bridgeInterface": self.pod_bridge_interface, "interfaceNamePrefix": self.pod_interface_name_prefix}, "bindAddress": self.bind_address,
             "healthzBindAddress": self.healthz_bind_address, "metricsBindAddress": self.metrics_bind_address,
             "bindAddressHardFail": self.bind_address_hard_fail, "nodePortAddresses": self.nodeport_addresses});
@@ -162,6 +165,18 @@ mod tests {
             settings(&format!("--config {} --hostname-override N1", file.display())).expect("settings");
         assert_eq!((read.proxy, read.kubeconfig), (flags.proxy, Some("/k".into())));
         assert_eq!(read.hostname_override.as_deref(), Some("n1"));
+    }
+
+    #[test]
+    fn only_limits_that_are_named_are_set() {
+        let tracking = |given| settings(given).expect("settings").tracking;
+        assert_eq!(tracking("").parameters(8), []);
+        assert_eq!(tracking("--conntrack-max-per-core 0 --conntrack-udp-timeout 0").parameters(8), []);
+        let most = tracking("--conntrack-max-per-core 100 --conntrack-min 300");
+        assert_eq!([2, 8].map(|cores| most.parameters(cores)[0].1), [300, 800]);
+        let dir = tempfile::tempdir().expect("a folder");
+        crate::tracking::set(&tracking("--conntrack-udp-timeout 1h0m5s"), dir.path());
+        assert_eq!(std::fs::read(dir.path().join("nf_conntrack_udp_timeout")).expect("set"), b"3605");
     }
 
     #[test]

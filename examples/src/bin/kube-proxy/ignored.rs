@@ -5,13 +5,6 @@ use examples::stock_flags::Ignored;
 /// Each with the reason.
 pub(crate) const FLAGS: &[Ignored] = &[
     ("config-sync-period", "changes come by watches, without a period"),
-    ("conntrack-max-per-core", CONNTRACK),
-    ("conntrack-min", CONNTRACK),
-    ("conntrack-tcp-be-liberal", CONNTRACK),
-    ("conntrack-tcp-timeout-close-wait", CONNTRACK),
-    ("conntrack-tcp-timeout-established", CONNTRACK),
-    ("conntrack-udp-timeout", CONNTRACK),
-    ("conntrack-udp-timeout-stream", CONNTRACK),
     ("feature-gates", "there are no features to turn on or off"),
     ("healthz-port", PORT),
     (
@@ -43,7 +36,6 @@ pub(crate) const FLAGS: &[Ignored] = &[
 ];
 
 const CLIENT: &str = "the client speaks JSON, and the server limits rates";
-const CONNTRACK: &str = "the machine's own limits of connection tracking stay";
 const IPVS: &str = "Services are served by nftables rules in every mode";
 const LOGS: &str = "logs are lines of text on stderr, chosen by --v or RUST_LOG";
 const PORT: &str = "use --healthz-bind-address and --metrics-bind-address";

@@ -4,9 +4,9 @@ mod flags;
 mod ignored;
 mod node;
 mod serving;
+mod tracking;
 mod updated;
 
-use std::net::{IpAddr, Ipv4Addr};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -51,10 +51,7 @@ async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> 
     let client = client::connect(settings.kubeconfig.as_deref(), flags.master.as_deref()).await?;
     let config = node::complete(&settings, &client, &shutdown).await?;
     let dataplane = dataplane(settings.mode, &config)?;
-    let mut ports = vec![IpAddr::from(Ipv4Addr::UNSPECIFIED)];
-    if !config.node_port_addresses.is_empty() {
-        ports = node::addresses_in(&config);
-    }
+    let ports = node::health_addresses(&config);
     let patience = settings.sync_period * 2;
     let proxy = Proxy::new(client, dataplane, config)
         .with_node()
@@ -63,6 +60,13 @@ async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> 
     let mut metrics = Registry::default();
     proxy.metrics().register(&mut metrics);
     let serving = Serving::new(&settings, proxy.status(), metrics);
+    let (mut status, limits) = (proxy.status(), settings.tracking.clone());
+    tokio::spawn(async move {
+        // The kernel may know nothing of connections before the first rules.
+        if status.wait_for(|status| status.ready).await.is_ok() {
+            tracking::set(&limits, "/proc/sys/net/netfilter".as_ref());
+        }
+    });
     let work = proxy.run(shutdown.clone());
     tokio::select! {
         ended = work => Ok(ended?),

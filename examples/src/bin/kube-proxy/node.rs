@@ -1,6 +1,6 @@
 //! What the node's object says about this proxy's settings.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use examples::{Failure, machine};
@@ -66,7 +66,25 @@ fn addresses(node: &Node) -> Vec<IpAddr> {
 }
 
 /// The node's addresses on which node ports are served, as far as they are known.
-pub(crate) fn addresses_in(config: &Config) -> Vec<IpAddr> {
+pub(crate) fn health_addresses(config: &Config) -> Vec<IpAddr> {
+    if config.node_port_addresses.is_empty() {
+        // That of IPv6 stands for both families.
+        let has_six = config.node_ips.iter().any(IpAddr::is_ipv6);
+        return vec![if has_six { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }];
+    }
     let served = |ip: &IpAddr| config.node_port_addresses.iter().any(|range| range.contains(ip));
     config.node_ips.iter().copied().filter(served).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn health_checks_are_answered_in_the_nodes_families() {
+        for (ip, expected) in [("192.0.2.1", "[0.0.0.0]"), ("fd00::1", "[::]")] {
+            let config = Config { node_ips: vec![ip.parse().unwrap()], ..Config::default() };
+            assert_eq!(format!("{:?}", health_addresses(&config)), expected);
+        }
+    }
 }

@@ -1,0 +1,52 @@
+//! The kernel's limits of connection tracking.
+
+use std::path::Path;
+
+use clap::Args;
+use kube_netproxy::Tracking;
+use serde_json::{Value, json};
+
+/// What is left out, or zero, stays as the machine has it.
+#[derive(Args)]
+pub(crate) struct TrackingFlags {
+    /// Connections that the kernel tracks, for each core [default: as the machine has it, as with all --conntrack flags].
+    #[arg(long, value_name = "N")]
+    conntrack_max_per_core: Option<u32>,
+    /// Connections that it tracks however few cores there are.
+    #[arg(long, value_name = "N")]
+    conntrack_min: Option<u32>,
+    /// Take TCP packets outside of their window for valid.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    conntrack_tcp_be_liberal: Option<bool>,
+    /// How long a TCP connection is remembered in silence.
+    #[arg(long, value_name = "DURATION")]
+    conntrack_tcp_timeout_established: Option<String>,
+    /// How long a half-closed one is remembered in silence.
+    #[arg(long, value_name = "DURATION")]
+    conntrack_tcp_timeout_close_wait: Option<String>,
+    /// How long a UDP flow without answers is remembered in silence.
+    #[arg(long, value_name = "DURATION")]
+    conntrack_udp_timeout: Option<String>,
+    /// How long one with answers is remembered in silence.
+    #[arg(long, value_name = "DURATION")]
+    conntrack_udp_timeout_stream: Option<String>,
+}
+
+impl TrackingFlags {
+    /// As a configuration file says it.
+    pub(crate) fn section(&self) -> Value {
+        json!({"maxPerCore": self.conntrack_max_per_core, "min": self.conntrack_min, "tcpBeLiberal": self.conntrack_tcp_be_liberal,
+            "tcpEstablishedTimeout": self.conntrack_tcp_timeout_established, "tcpCloseWaitTimeout": self.conntrack_tcp_timeout_close_wait,
+            "udpTimeout": self.conntrack_udp_timeout, "udpStreamTimeout": self.conntrack_udp_timeout_stream})
+    }
+}
+
+/// Sets them in the kernel's folder. In a container some are not ours to set, which is no reason to go without Services.
+pub(crate) fn set(tracking: &Tracking, folder: &Path) {
+    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
+    for (name, value) in tracking.parameters(cores) {
+        if let Err(error) = std::fs::write(folder.join(name), value.to_string()) {
+            tracing::warn!(name, value, %error, "cannot set a limit of connection tracking");
+        }
+    }
+}
