@@ -1,6 +1,7 @@
 mod servers;
+mod settings;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, Ipv4Net};
 use k8s_openapi::api::core::v1::Service;
@@ -49,9 +50,12 @@ pub(super) async fn start(
     }
     let address = address(flags).ok_or("the service range is too small for cluster DNS")?;
     let (admin, servers) = (control_plane.admin(), Servers::new(machine::host_name(), node_ip));
+    settings::grant(&admin).await?;
     publish(&admin, address).await?;
     servers.begin(&admin).await?;
-    serve(flags, control_plane.client(DNS_ACCOUNT, &[]), others, parts).await?;
+    let client = control_plane.client(DNS_ACCOUNT, &[]);
+    settings::until_granted(&client).await;
+    serve(flags, client, others, parts).await?;
     let shutdown = parts.shutdown.clone();
     parts.spawn("cluster DNS", async move {
         shutdown.run_until_cancelled(servers.follow(admin)).await;
@@ -74,9 +78,11 @@ pub(super) async fn serve(
     let tcp = TcpListener::bind((node_ip, PORT)).await.map_err(taken)?;
     // Whoever else reaches the node gets no answer: it would be a resolver for the whole network.
     let clients = vec![flags.cluster_cidr, node_ip.into(), LOOPBACK];
-    let config = dns::Config { upstreams: upstreams(), clients, ..dns::Config::default() };
+    let resolv = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+    let config = dns::Config { clients, ..settings::of_machine(&resolv) };
     // Pods of machines without a server of their own come under these machines' addresses.
     let server = dns::Dns::new(client, config)?.with_clients(others);
+    let server = server.with_pods_of(&machine::host_name()).with_config_map("kube-system", settings::MAP);
     let ready = server.ready();
     parts.spawn("cluster DNS", server.run(udp, tcp, parts.shutdown.clone()));
     until(ready).await
@@ -85,14 +91,6 @@ pub(super) async fn serve(
 /// Tells the cluster that a node's machine [serves](serve) it.
 pub(super) fn label() -> (String, String) {
     (servers::LABEL.to_owned(), PORT.to_string())
-}
-
-/// The name servers of this machine.
-fn upstreams() -> Vec<SocketAddr> {
-    let resolv = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    let servers =
-        resolv.lines().filter_map(|line| line.trim().strip_prefix("nameserver")?.trim().parse().ok());
-    servers.map(|ip: IpAddr| SocketAddr::new(ip, 53)).collect()
 }
 
 async fn publish(client: &Client, address: IpAddr) -> Result<(), Failure> {

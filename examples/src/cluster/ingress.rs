@@ -1,22 +1,27 @@
 use std::io::ErrorKind;
+use std::net::IpAddr;
 
 use k8s_openapi::api::networking::v1::IngressClass;
+use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{ApiResource, ListParams};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client};
 use kube_netproxy_ingress::{Config, Identity, IngressProxy, gateway_class, gateway_definitions};
+use prometheus_client::registry::Registry;
 use serde_json::json;
 use tokio::net::TcpListener;
 
 use super::control_plane::{ControlPlane, until};
-use super::{Flags, Parts, objects};
+use super::{Flags, Parts, objects, reports};
 use crate::cores::Cores;
 use crate::progress::Progress;
-use crate::{Failure, rights};
+use crate::{Failure, machine, rights};
 
 /// Marks the class that Ingresses get which name none.
 const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
+/// Where ingress controllers usually show their health and metrics.
+const METRICS_PORT: u16 = 10254;
 
 /// Serves Ingresses on the machine's own ports, as far as they are to be had.
 pub(super) async fn start(
@@ -34,13 +39,7 @@ pub(super) async fn start(
         [&http, &https].into_iter().flatten().filter_map(|one| one.local_addr().ok()).collect();
     let ports: Vec<_> = ports.iter().map(|address| address.port().to_string()).collect();
     let admin = control_plane.admin();
-    let classes = objects::all::<IngressClass>(&admin);
-    let known = classes.list(&ListParams::default()).await?.items;
-    let is_default = (!objects::has_default(&known, DEFAULT)).to_string();
-    // New Ingresses get the default class where they name none; those from before have none.
-    let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": Config::default().controller},
-        "metadata": {"name": "cluster", "annotations": {DEFAULT: is_default}}});
-    objects::create(&classes, class).await?;
+    ingress_class(&admin).await?;
     if flags.gateway_api {
         gateway_api(&admin).await?;
     }
@@ -48,12 +47,16 @@ pub(super) async fn start(
     let config = Config {
         classless: true,
         gateways: true,
+        gateway_endpoint: gateway_endpoint(flags, &admin).await?,
         addresses: vec![flags.node_ip()],
         fallback: Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem }),
         ..Config::default()
     };
     let cores = Cores::start("ingress")?;
     let proxy = IngressProxy::new(control_plane.accounts()(rights::INGRESS), config)?.on(cores.runtimes());
+    let mut metrics = Registry::default();
+    proxy.metrics().register(&mut metrics);
+    reports::serve(("ingress", METRICS_PORT), proxy.ready(), metrics, control_plane, parts);
     let (ready, served) = (proxy.ready(), proxy.run(http, https, parts.shutdown.clone()));
     parts.spawn("ingress", async move {
         served.await;
@@ -63,6 +66,34 @@ pub(super) async fn start(
     until(ready).await?;
     progress.ready("ingress", &format!("port {}", ports.join(" and ")));
     Ok(())
+}
+
+async fn ingress_class(admin: &Client) -> Result<(), Failure> {
+    let classes = objects::all::<IngressClass>(admin);
+    let known = classes.list(&ListParams::default()).await?.items;
+    let is_default = (!objects::has_default(&known, DEFAULT)).to_string();
+    // New Ingresses get the default class where they name none; those from before have none.
+    let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": Config::default().controller},
+        "metadata": {"name": "cluster", "annotations": {DEFAULT: is_default}}});
+    objects::create(&classes, class).await?;
+    Ok(())
+}
+
+/// Where load balancers work, lets the proxy make one for each Gateway; the address that these lead to.
+async fn gateway_endpoint(flags: &Flags, admin: &Client) -> Result<Option<IpAddr>, Failure> {
+    let ip = flags.node_ip();
+    if !machine::is_root() || ip.is_loopback() || ip.is_ipv4() != flags.service_cidr.addr().is_ipv4() {
+        return Ok(None);
+    }
+    let (version, name) = ("rbac.authorization.k8s.io/v1", "cluster:gateway-addresses");
+    let role = json!({"apiVersion": version, "kind": "ClusterRole", "metadata": {"name": name}, "rules": [
+        {"verbs": ["create", "patch", "delete"], "apiGroups": ["", "discovery.k8s.io"], "resources": ["services", "endpointslices"]}]});
+    let binding = json!({"apiVersion": version, "kind": "ClusterRoleBinding", "metadata": {"name": name},
+        "roleRef": {"kind": "ClusterRole", "name": name},
+        "subjects": [{"kind": "ServiceAccount", "name": rights::INGRESS, "namespace": "kube-system"}]});
+    objects::create(&objects::all::<ClusterRole>(admin), role).await?;
+    objects::create(&objects::all::<ClusterRoleBinding>(admin), binding).await?;
+    Ok(Some(ip))
 }
 
 /// Brings the kinds of the Gateway API, as far as they are missing, and a class that is served here.
