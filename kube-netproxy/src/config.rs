@@ -32,7 +32,7 @@ pub struct Config {
     pub masquerade_all: bool,
     /// Bit of the packet mark that says "masquerade me" between the dataplane's hooks, 0 to 31. Default: 14.
     pub masquerade_bit: u8,
-    /// Local addresses on which node ports are served; empty means every local address but those of the loopback range.
+    /// Local addresses on which node ports are served; empty means all. Those of the loopback range never count.
     /// Default: empty.
     pub node_port_addresses: Vec<IpNet>,
     /// Least time between two applications of changed rules; changes in between are gathered. A change after a quiet

@@ -23,7 +23,7 @@ use crate::{
 /// Needs `CAP_NET_ADMIN` in that namespace and a kernel of 5.13 or newer with `nf_tables` and its NAT, FIB, REJECT and NUMGEN
 /// expressions. Rules stay in force when the value is dropped; [`Dataplane::cleanup`] removes them.
 ///
-/// A table that begins with more than 4,096 ports of Services has room for four times as many, and for four times their endpoints. Beyond that
+/// A table that begins with at least 4,096 ports of Services has room for four times as many, and for four times their endpoints. Beyond that
 /// it is made anew in one transaction: connections stay, session affinity begins again. While anybody else on the machine listens to changes of
 /// the packet filter, another value of this type too, the kernel spends a page of memory on each element of a transaction.
 #[derive(Debug)]

@@ -162,7 +162,7 @@ fn what_is_removed_is_forgotten() {
     assert_eq!(ask(&cluster, "db.default.svc.cluster.local.", RecordType::A), "");
     assert_eq!(ask(&cluster, "2.1.0.10.in-addr.arpa.", RecordType::PTR), "foreign");
     assert_ne!(cluster.serial, before);
-    for name in ["web", "db", "out", "inner", "lost", "loop"] {
+    for name in ["web", "db", "idle", "out", "inner", "lost", "loop"] {
         cluster.remove_service(&format!("default/{name}"));
     }
     assert_eq!(ask(&cluster, "web.default.svc.cluster.local.", RecordType::A), "no name");
