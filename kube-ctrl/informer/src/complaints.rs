@@ -45,6 +45,10 @@ impl Complaints {
         self.named.retain(|_, named| named.listed);
     }
 
+    pub(crate) fn names_any(&self) -> bool {
+        !self.named.is_empty()
+    }
+
     pub(crate) fn forget(&mut self, key: &Key) {
         self.named.remove(key);
     }

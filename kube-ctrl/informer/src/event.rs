@@ -86,13 +86,13 @@ fn set_times(value: &mut Value) {
 /// # Errors
 /// None.
 pub fn decode_metadata(text: &RawValue) -> Result<PartialObjectMeta, ReadError> {
-    Ok(ObjectMeta { managed_fields: None, ..metadata(text) }.into_response_partial())
+    Ok(ObjectMeta { managed_fields: None, ..metadata(text.get()) }.into_response_partial())
 }
 
 impl Source {
     /// Tells what there is and what happens to it, without end, and tries again without end where the server fails.
     ///
-    /// `read` is called once for each version of an object. Nothing happens while nobody asks for the next event; an event that was waited
+    /// `read` is called once for each version of an object. No more than a page of a list is fetched ahead; an event that was waited
     /// for in vain is not lost.
     pub fn events<T, R>(self, read: R) -> BoxStream<'static, Event<T>>
     where
@@ -101,14 +101,19 @@ impl Source {
     {
         unfold((Follower::new(self), read), |(mut follower, mut read)| async move {
             let event = match follower.next().await {
-                Told::There(text) => match read(&text) {
-                    Ok(object) => {
-                        follower.reached(object.version());
-                        Event::Applied(object)
+                Told::There(at) => {
+                    match serde_json::from_str(follower.text(&at)).map_err(Into::into).and_then(&mut read) {
+                        Ok(object) => {
+                            follower.reached(object.version());
+                            Event::Applied(object)
+                        }
+                        Err(error) => Event::Unreadable(Box::new(follower.unreadable(&at, &*error))),
                     }
-                    Err(error) => Event::Unreadable(Box::new(follower.unreadable(text, &*error))),
-                },
-                Told::Gone(metadata) => Event::Deleted(metadata),
+                }
+                Told::Gone(at) => {
+                    follower.gone(&at);
+                    Event::Deleted(Box::new(metadata(follower.text(&at))))
+                }
                 Told::Begun => Event::Begun,
                 Told::Listed(version) => Event::Listed(version),
                 Told::Passed(version) => Event::Passed(version),

@@ -2,31 +2,23 @@
 //!
 //! Nothing here knows the kind, so that the compiler makes this once, and not for every type of object.
 
-use std::time::Duration;
+use std::ops::Range;
 
-use fastrand::Rng;
 use futures::TryStreamExt;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::complaints::Complaints;
-use crate::legible::{Unreadable, metadata};
+use crate::pace::Pace;
 use crate::source::{Lines, PATIENCE};
-use crate::wire::{EventKind, Stop, Text, WatchEvent};
-use crate::{Key, Source};
+use crate::wire::{self, EventKind, Page, Stop};
+use crate::{Head, Source, Unreadable};
 
-/// The pause after a first failure; twice as long after each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The least before a list that replaces another one: nothing costs a server more.
-const LIST_PAUSE: Duration = Duration::from_secs(1);
-/// The longest pause.
-const LAST_PAUSE: Duration = Duration::from_secs(30);
-
-/// What the server says, objects as the text they came in.
+/// What the server says; of an object, where [`Follower::text`] has it until the next thing is asked for.
 pub(crate) enum Told {
     Begun,
-    There(Text),
-    Gone(Box<ObjectMeta>),
+    There(Range<usize>),
+    Gone(Range<usize>),
     Listed(String),
     Passed(String),
     Absent,
@@ -44,12 +36,26 @@ enum Place {
     Watching(String),
 }
 
+impl Place {
+    /// Objects of a list say nothing about where a watch goes on.
+    fn reach(&mut self, version: &str, pace: &mut Pace) {
+        if let (Self::Watching(at), false) = (self, version.is_empty()) {
+            version.clone_into(at);
+            pace.reset();
+        }
+    }
+}
+
 /// Where one client is in what a source has to tell.
 pub(crate) struct Follower {
     source: Source,
     place: Place,
+    /// The page or the line that came last.
+    text: String,
     /// The rest of the page that came last.
-    page: std::vec::IntoIter<Text>,
+    page: std::vec::IntoIter<Range<usize>>,
+    /// The next page, which the server makes while this one is read.
+    ahead: Option<AbortOnDropHandle<Result<String, Stop>>>,
     lines: Option<Lines>,
     /// Lists come in one piece, since one in pages took longer than the server keeps versions.
     in_one: bool,
@@ -61,13 +67,14 @@ pub(crate) struct Follower {
 
 impl Follower {
     pub(crate) fn new(source: Source) -> Self {
-        let pace =
-            Pace { pause: FIRST_PAUSE, since: Instant::now(), stopped: false, random: source.random() };
+        let pace = Pace::new(source.random());
         let complaints = Complaints::about(source.path());
         Self {
             source,
             place: Place::Nowhere,
+            text: String::new(),
             page: Vec::new().into_iter(),
+            ahead: None,
             lines: None,
             in_one: false,
             absent: false,
@@ -84,6 +91,7 @@ impl Follower {
                 tokio::task::coop::consume_budget().await;
                 return Told::There(object);
             }
+            (self.text, self.page) = Default::default();
             match self.advance().await {
                 Ok(Some(told)) => return told,
                 Ok(None) => {}
@@ -103,16 +111,8 @@ impl Follower {
                 Ok(Some(Told::Begun))
             }
             Place::Listing(token) => {
-                self.pace.begin().await;
-                let page = self.source.page(token.as_deref(), self.in_one).await?;
-                self.absent = false;
-                self.complaints.page(&page.kind, token.is_none());
-                self.page = page.items.unwrap_or_default().into_iter();
-                self.place = match page.metadata.r#continue.filter(|token| !token.is_empty()) {
-                    Some(token) => Place::Listing(Some(token)),
-                    None => Place::Listed(page.metadata.resource_version.unwrap_or_default()),
-                };
-                Ok(None)
+                let token = token.clone();
+                self.turn_page(token).await.map(|()| None)
             }
             Place::Listed(version) => {
                 let version = std::mem::take(version);
@@ -129,42 +129,73 @@ impl Follower {
                     }
                 };
                 let line = timeout(PATIENCE, lines.try_next()).await.map_err(|_| Stop::Silent)?;
-                let line = line.map_err(kube::Error::ReadEvents)?.ok_or(Stop::Closed)?;
-                self.take(serde_json::from_str(&line)?)
+                self.text = line.map_err(kube::Error::ReadEvents)?.ok_or(Stop::Closed)?;
+                self.take()
             }
         }
     }
 
-    fn take(&mut self, WatchEvent { kind, object }: WatchEvent) -> Result<Option<Told>, Stop> {
-        match kind {
-            EventKind::Added | EventKind::Modified => Ok(Some(Told::There(object))),
-            EventKind::Deleted => {
-                let metadata = metadata(&object);
-                self.reached(metadata.resource_version.as_deref());
-                self.complaints.forget(&Key::from(&metadata));
-                Ok(Some(Told::Gone(Box::new(metadata))))
+    async fn turn_page(&mut self, token: Option<String>) -> Result<(), Stop> {
+        self.pace.begin().await;
+        self.text = match self.ahead.take() {
+            Some(ahead) => ahead.await.map_err(|_| Stop::Silent)??,
+            None => Box::pin(self.source.clone().page(token.clone(), self.in_one, 0)).await?,
+        };
+        let Page { kind, metadata, items } = Page::of(&self.text)?;
+        self.complaints.page(&kind, token.is_none());
+        (self.page, self.absent) = (items.into_iter(), false);
+        self.place = match metadata.r#continue.filter(|token| !token.is_empty()) {
+            Some(token) => {
+                let next = self.source.clone().page(Some(token.clone()), self.in_one, self.text.len());
+                self.ahead = Some(AbortOnDropHandle::new(tokio::spawn(next)));
+                Place::Listing(Some(token))
             }
-            EventKind::Bookmark => {
-                let version = metadata(&object).resource_version;
-                self.reached(version.as_deref());
-                Ok(version.map(Told::Passed))
+            None => Place::Listed(metadata.resource_version.unwrap_or_default()),
+        };
+        Ok(())
+    }
+
+    fn take(&mut self) -> Result<Option<Told>, Stop> {
+        match wire::event(&self.text)? {
+            (EventKind::Added | EventKind::Modified, at) => Ok(Some(Told::There(at))),
+            (EventKind::Deleted, at) => Ok(Some(Told::Gone(at))),
+            (EventKind::Bookmark, at) => {
+                let version = self.passed(&at).version;
+                Ok((!version.is_empty()).then(|| Told::Passed(version.into())))
             }
-            EventKind::Error => Err(Stop::of(serde_json::from_str(object.get())?)),
+            (EventKind::Error, at) => Err(Stop::of(serde_json::from_str(self.text(&at))?)),
         }
     }
 
-    /// A watch goes on from here, should it break. Objects of a list say nothing about that.
+    /// The object that was told last.
+    pub(crate) fn text(&self, at: &Range<usize>) -> &str {
+        self.text.get(at.clone()).unwrap_or_default()
+    }
+
+    /// A watch goes on from here, should it break.
     pub(crate) fn reached(&mut self, version: Option<&str>) {
-        if let (Place::Watching(at), Some(version)) = (&mut self.place, version) {
-            version.clone_into(at);
-            self.pace.reset();
+        self.place.reach(version.unwrap_or_default(), &mut self.pace);
+    }
+
+    /// The same for the version of the object that was told last.
+    pub(crate) fn passed(&mut self, at: &Range<usize>) -> Head<'_> {
+        let head = Head::of(self.text.get(at.clone()).unwrap_or_default());
+        self.place.reach(&head.version, &mut self.pace);
+        head
+    }
+
+    /// The same for one that is gone.
+    pub(crate) fn gone(&mut self, at: &Range<usize>) -> Head<'_> {
+        if self.complaints.names_any() {
+            self.complaints.forget(&Head::of(self.text(at)).key());
         }
+        self.passed(at)
     }
 
     /// An object could not be read. Names it, once for each version.
-    pub(crate) fn unreadable(&mut self, text: Text, error: &dyn std::error::Error) -> Unreadable {
-        let object = Unreadable::new(text);
-        self.reached(object.metadata.resource_version.as_deref());
+    pub(crate) fn unreadable(&mut self, at: &Range<usize>, error: &dyn std::error::Error) -> Unreadable {
+        let object = Unreadable::new(self.text(at));
+        self.passed(at);
         self.complaints.name(&object, error);
         object
     }
@@ -178,7 +209,7 @@ impl Follower {
             Stop::Expired => {
                 self.in_one = matches!(self.place, Place::Listing(Some(_)));
                 self.place = Place::Nowhere;
-                self.pace.pause = self.pace.pause.max(LIST_PAUSE);
+                self.pace.lists_again();
             }
             Stop::Absent if matches!(self.place, Place::Listing(None)) => {
                 return (!std::mem::replace(&mut self.absent, true)).then_some(Told::Absent);
@@ -194,33 +225,5 @@ impl Follower {
             Stop::Failed(error) => self.complaints.fail(&error),
         }
         None
-    }
-}
-
-/// When to ask again.
-struct Pace {
-    pause: Duration,
-    /// When the last attempt began.
-    since: Instant,
-    /// Whether it is over.
-    stopped: bool,
-    random: Rng,
-}
-
-impl Pace {
-    /// Begins an attempt, after a pause if another one has just ended. One that went well for long is no reason for a longer pause.
-    async fn begin(&mut self) {
-        if std::mem::take(&mut self.stopped) {
-            if self.since.elapsed() >= LAST_PAUSE {
-                self.reset();
-            }
-            sleep(self.pause.mul_f64(1.0 + self.random.f64())).await;
-            self.pause = (self.pause * 2).min(LAST_PAUSE);
-        }
-        self.since = Instant::now();
-    }
-
-    fn reset(&mut self) {
-        self.pause = FIRST_PAUSE;
     }
 }

@@ -2,10 +2,9 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::{Key, Text};
+use crate::Key;
 
 /// An object that exists and that its reader cannot decode.
 ///
@@ -15,12 +14,12 @@ use crate::{Key, Text};
 pub struct Unreadable {
     /// Its metadata, without fields that make no sense.
     pub metadata: ObjectMeta,
-    text: Text,
+    text: Box<str>,
 }
 
 impl Unreadable {
-    pub(crate) fn new(text: Text) -> Self {
-        Self { metadata: metadata(&text), text }
+    pub(crate) fn new(text: &str) -> Self {
+        Self { metadata: metadata(text), text: text.into() }
     }
 
     /// Its namespace and name.
@@ -36,16 +35,16 @@ impl Unreadable {
 }
 
 /// The metadata of any object, as far as it makes sense.
-pub(crate) fn metadata(text: &RawValue) -> ObjectMeta {
+pub(crate) fn metadata(text: &str) -> ObjectMeta {
     #[derive(serde::Deserialize)]
     struct Whole {
         metadata: ObjectMeta,
     }
-    serde_json::from_str(text.get()).map_or_else(|_| part(text, "metadata"), |whole: Whole| whole.metadata)
+    serde_json::from_str(text).map_or_else(|_| part(text, "metadata"), |whole: Whole| whole.metadata)
 }
 
-fn part<T: DeserializeOwned + Default>(text: &RawValue, field: &str) -> T {
-    let mut object: Map<String, Value> = serde_json::from_str(text.get()).unwrap_or_default();
+fn part<T: DeserializeOwned + Default>(text: &str, field: &str) -> T {
+    let mut object: Map<String, Value> = serde_json::from_str(text).unwrap_or_default();
     let Some(Value::Object(fields)) = object.remove(field) else { return T::default() };
     let reads = |field: &(String, Value)| {
         serde_json::from_value::<T>(Value::Object(Map::from_iter([field.clone()]))).is_ok()
@@ -64,7 +63,7 @@ mod tests {
     fn a_part_lacks_only_what_makes_no_sense() {
         let text = r#"{"metadata": {"namespace": "ns", "name": "n", "uid": "u", "labels": {"a": 1}, "generation": "x"},
             "spec": {"podCIDR": "10.0.0.0/24", "taints": 7}, "status": []}"#;
-        let object = Unreadable::new(serde_json::from_str(text).unwrap());
+        let object = Unreadable::new(text);
         assert_eq!((object.key(), object.metadata.uid.as_deref()), (Key::new("ns", "n"), Some("u")));
         assert_eq!((&object.metadata.labels, object.metadata.generation), (&None, None));
         let spec: NodeSpec = object.part("spec");

@@ -42,12 +42,13 @@
 //! among its objects, and [`Informer::unreadable`] has what can still be said of it.
 //!
 //! # Rules
-//! - Every version of an object is decoded once, by the reader that the caller hands in.
+//! - Every version of an object is decoded once, by the reader that the caller hands in. An [`Informer`] does not
+//!   decode what it knows from an earlier list or from the answer to a write, nor what is gone.
 //! - After a failure the next attempt comes after 50 ms, doubled each time up to 30 s, and up to twice as
 //!   long as chance has it. Where a server has forgotten the version, the new list comes after a second at
 //!   least.
 //! - A kind that the server does not have is no failure: [`Event::Absent`], and it is asked for again at the
-//!   same pace. So is one of an alpha version that the client may not read, since a server refuses before it
+//!   same pace. So is one of an alpha or beta version that the client may not read, since a server refuses before it
 //!   looks whether it has a kind.
 //! - A connection on which nothing comes for 300 s is given up.
 //! - Time is tokio's, chance a seed.
@@ -55,7 +56,8 @@
 //! | module | what it is |
 //! |---|---|
 //! | `source`, `wire` | what is asked and answered |
-//! | `follower` | the loop |
+//! | `follower`, `pace` | the loop |
+//! | `text` | which object a text is ([`Head`]), and what of it is worth decoding ([`Sieve`]) |
 //! | `event`, `legible`, `complaints` | what becomes known, and what could not be read |
 //! | `informer`, `key` | the cache |
 //! | `known` | something done anew whenever anything of all objects changes |
@@ -73,9 +75,11 @@ mod informer;
 mod key;
 mod known;
 mod legible;
+mod pace;
 mod source;
 #[cfg(test)]
 mod tests;
+mod text;
 mod wire;
 
 pub use clock::Clock;
@@ -85,4 +89,5 @@ pub use key::Key;
 pub use known::Known;
 pub use legible::Unreadable;
 pub use source::{Source, seed_for};
+pub use text::{Head, Sieve};
 pub use wire::Text;

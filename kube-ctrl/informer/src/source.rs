@@ -9,7 +9,7 @@ use kube::api::{ListParams, WatchParams};
 use kube::{Client, Resource, core::Request};
 use tokio::time::timeout;
 
-use crate::wire::{Page, Stop};
+use crate::wire::Stop;
 
 /// Objects of a list that are asked for at a time.
 const PAGE: u32 = 500;
@@ -102,20 +102,25 @@ impl Source {
         fastrand::Rng::with_seed(hasher.finish())
     }
 
-    /// The page of a list that a token stands for, `None` for the first one; `all` asks for everything in one page.
-    pub(crate) async fn page(&self, token: Option<&str>, all: bool) -> Result<Page, Stop> {
+    /// The page of a list that a token stands for, `None` for the first one; `all` asks for everything in one page. It is likely
+    /// to have about `size` bytes.
+    pub(crate) async fn page(self, token: Option<String>, all: bool, size: usize) -> Result<String, Stop> {
         let params = ListParams {
             label_selector: self.labels.clone(),
             field_selector: self.fields.clone(),
             limit: (!all).then_some(PAGE),
-            continue_token: token.map(str::to_owned),
+            continue_token: token,
             ..ListParams::default()
         };
         let request = if self.whole { self.path.list(&params) } else { self.path.list_metadata(&params) };
-        // The client's own decoding would log the whole answer where it fails, with the secrets in it.
-        let answer = self.client.request_text(request.map_err(kube::Error::BuildRequest)?);
-        let answer = timeout(PATIENCE, answer).await.map_err(|_| Stop::Silent)??;
-        Ok(serde_json::from_str(&answer)?)
+        // The client's own decoding would log the whole answer where it fails, with the secrets in it, and its text is a second copy.
+        let answer = async {
+            let body = self.client.request_stream(request.map_err(kube::Error::BuildRequest)?).await?;
+            let mut text = Vec::with_capacity(size + size / 8);
+            futures::io::copy_buf(body, &mut text).await.map_err(kube::Error::ReadEvents)?;
+            String::from_utf8(text).map_err(kube::Error::FromUtf8)
+        };
+        Ok(timeout(PATIENCE, answer).await.map_err(|_| Stop::Silent)??)
     }
 
     /// What happens after a version.

@@ -1,36 +1,62 @@
 //! What a server answers to a list and to a watch, without the objects in it.
 
+use std::ops::Range;
+
 use kube::core::Status;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+
+use crate::text::Scan;
 
 /// An object as the server wrote it.
 pub type Text = Box<RawValue>;
 
 /// A page of a list.
-#[derive(Deserialize)]
+#[derive(Default)]
 pub(crate) struct Page {
     /// The kind of its objects, and `List`.
-    #[serde(default)]
     pub(crate) kind: String,
     pub(crate) metadata: PageMeta,
-    /// Servers write `null` where there are none.
-    pub(crate) items: Option<Vec<Text>>,
+    /// Where its objects are in its text.
+    pub(crate) items: Vec<Range<usize>>,
 }
 
-#[derive(Deserialize)]
+impl Page {
+    pub(crate) fn of(text: &str) -> Result<Self, Stop> {
+        let (mut page, mut metadata) = (Self::default(), "");
+        let read = Scan::new(text).members(|scan, name| match name {
+            "kind" => scan.string().map(|kind| page.kind = kind.into()),
+            "metadata" => scan.value().map(|text| metadata = text),
+            // Servers write `null` where there are none.
+            "items" if scan.peek()? != b'n' => scan.items(|scan| scan.place().map(|at| page.items.push(at))),
+            _ => scan.place().map(drop),
+        });
+        read.ok_or_else(|| malformed("a list"))?;
+        Ok(Self { metadata: serde_json::from_str(metadata)?, ..page })
+    }
+}
+
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PageMeta {
     pub(crate) resource_version: Option<String>,
     pub(crate) r#continue: Option<String>,
 }
 
-/// An event of a watch. Its type may follow its object, so that a type that buffers what comes before would not do.
-#[derive(Deserialize)]
-pub(crate) struct WatchEvent {
-    #[serde(rename = "type")]
-    pub(crate) kind: EventKind,
-    pub(crate) object: Text,
+/// The type of a watch's event, and where its object is in its line.
+pub(crate) fn event(line: &str) -> Result<(EventKind, Range<usize>), Stop> {
+    let (mut kind, mut object) = ("", None);
+    let read = Scan::new(line).members(|scan, name| match name {
+        "type" => scan.value().map(|text| kind = text),
+        "object" => scan.place().map(|at| object = Some(at)),
+        _ => scan.place().map(drop),
+    });
+    let object = read.and(object).ok_or_else(|| malformed("an event"))?;
+    Ok((serde_json::from_str(kind)?, object))
+}
+
+fn malformed(expected: &str) -> Stop {
+    <serde_json::Error as serde::de::Error>::custom(format!("expected {expected}")).into()
 }
 
 #[derive(Deserialize)]
@@ -71,12 +97,15 @@ impl Stop {
         }
     }
 
-    /// What it means for this path. Roles know the kinds of an alpha version only where these are switched on: one that may not be read is
+    /// What it means for this path. Roles know the kinds of an alpha or beta version only where these are switched on: one that may not be read is
     /// one that the server does not have.
     pub(crate) fn about(self, path: &str) -> Self {
-        let is_alpha = path.split('/').nth(3).is_some_and(|version| version.contains("alpha"));
+        let is_optional = path
+            .split('/')
+            .nth(3)
+            .is_some_and(|version| version.contains("alpha") || version.contains("beta"));
         match self {
-            Self::Refused(kube::Error::Api(status)) if is_alpha && status.code == 403 => Self::Absent,
+            Self::Refused(kube::Error::Api(status)) if is_optional && status.code == 403 => Self::Absent,
             other => other,
         }
     }

@@ -1,17 +1,24 @@
 //! What an informer holds, without its locks.
 
+use super::index::Index;
 use super::{Cached, Change, IndexFn};
 use crate::{Key, Unreadable};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use parking_lot::RwLock;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, HashSet};
+use std::ops::Bound;
 use std::sync::Arc;
+
+/// Namespace and name in one text, which is ordered as keys are and compared in one step. Indexes share it.
+pub(super) type Name = Arc<str>;
+/// Where an object's newest version is. Indexes share it, so that they need neither a search to answer nor a change for each version.
+pub(super) type Place<K> = Arc<RwLock<Arc<K>>>;
 
 /// The objects of one kind, as far as they are known.
 pub(super) struct State<K> {
-    /// The keys are shared with the indexes: a name is held once.
-    pub(super) objects: BTreeMap<Arc<Key>, Arc<K>>,
+    objects: BTreeMap<Name, Place<K>>,
     /// Objects whose newest version could not be read.
     pub(super) unreadable: BTreeMap<Key, Arc<Unreadable>>,
     indexes: Vec<Index<K>>,
@@ -21,16 +28,12 @@ pub(super) struct State<K> {
     pub(super) deleted: HashSet<String>,
 }
 
-struct Index<K> {
-    name: &'static str,
-    words: IndexFn<K>,
-    entries: HashMap<String, Keys>,
+pub(super) fn name(namespace: &str, name: &str) -> String {
+    String::with_capacity(namespace.len() + 1 + name.len()) + namespace + "\0" + name
 }
 
-/// What is under a word. Under most words there is one object, which needs no tree.
-enum Keys {
-    One(Arc<Key>),
-    Many(BTreeSet<Arc<Key>>),
+pub(super) fn name_of(meta: &ObjectMeta) -> String {
+    name(meta.namespace.as_deref().unwrap_or_default(), meta.name.as_deref().unwrap_or_default())
 }
 
 /// The resource version as the number it is (comparable since Kubernetes 1.35), 0 if it is none.
@@ -58,106 +61,77 @@ impl<K> Default for State<K> {
     }
 }
 
-impl<K: Cached> State<K> {
+impl<K> State<K> {
+    pub(super) fn get(&self, name: &str) -> Option<Arc<K>> {
+        self.objects.get(name).map(|place| place.read().clone())
+    }
+
+    pub(super) fn all(&self) -> impl ExactSizeIterator<Item = Arc<K>> {
+        self.objects.values().map(|place| place.read().clone())
+    }
+
+    pub(super) fn within(&self, namespace: &str) -> impl Iterator<Item = Arc<K>> {
+        // Most kinds have no objects, and are asked at each change of a pod.
+        let found = (!self.objects.is_empty()).then(|| {
+            let (first, end) = (name(namespace, ""), [namespace, "\u{1}"].concat());
+            self.objects.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)))
+        });
+        found.unwrap_or_default().map(|(_, place)| place.read().clone())
+    }
+
     /// The objects under a word of an index.
     pub(super) fn indexed(&self, index: &str, word: &str) -> Vec<Arc<K>> {
-        let index = self.indexes.iter().find(|known| known.name == index);
-        let object = |key: &Arc<Key>| self.objects.get(key).cloned();
-        match index.and_then(|index| index.entries.get(word)) {
-            None => Vec::new(),
-            Some(Keys::One(key)) => object(key).into_iter().collect(),
-            Some(Keys::Many(keys)) => keys.iter().filter_map(object).collect(),
-        }
+        self.indexes.iter().find(|known| known.name == index).map(|index| index.get(word)).unwrap_or_default()
     }
 
     /// Adds an index, unless there is one of that name.
     pub(super) fn index(&mut self, name: &'static str, words: IndexFn<K>) {
-        if self.indexes.iter().any(|index| index.name == name) {
-            return;
+        if self.indexes.iter().all(|index| index.name != name) {
+            let mut index = Index::new(name, words);
+            self.objects
+                .iter()
+                .for_each(|(name, place)| index.replace(name, place, [None, Some(&place.read())]));
+            self.indexes.push(index);
         }
-        let mut index = Index { name, words, entries: HashMap::new() };
-        self.objects.iter().for_each(|(key, object)| index.replace(key, None, Some(object)));
-        self.indexes.push(index);
     }
+}
 
-    /// Whether the cache holds some version of the same object.
-    pub(super) fn has(&self, key: &Key, metadata: &ObjectMeta) -> bool {
-        let uid = metadata.uid.as_deref().unwrap_or_default();
-        self.objects.get(key).is_some_and(|known| uid_of(known.as_ref()) == uid)
-    }
-
-    /// Whether the cache holds a version of the same object at least as new.
-    pub(super) fn is_newer(&self, object: &K, revision: u64) -> bool {
-        self.objects
-            .get(&Key::of(object))
-            .is_some_and(|known| revision > 0 && revision_of(known.as_ref()) >= revision)
-    }
-
+impl<K: Cached> State<K> {
+    /// Takes a version of an object, unless one is known that is at least as new.
     pub(super) fn insert(&mut self, new: Arc<K>) -> Option<Change<K>> {
-        let key = Key::of(new.as_ref());
-        self.unreadable.remove(&key);
-        let known = self.objects.get_key_value(&key).map(|(known, _)| known.clone());
-        let key = known.unwrap_or_else(|| Arc::new(key));
-        let old = self.objects.insert(key.clone(), new.clone());
-        self.indexes.iter_mut().for_each(|index| index.replace(&key, old.as_deref(), Some(&new)));
+        let (entry, old) = match self.objects.entry(name_of(new.meta()).into()) {
+            Entry::Vacant(entry) => (entry.insert_entry(Arc::new(RwLock::new(new.clone()))), None),
+            Entry::Occupied(entry) if covers(&**entry.get().read(), revision_of(&*new)) => return None,
+            Entry::Occupied(entry) => {
+                let old = std::mem::replace(&mut *entry.get().write(), new.clone());
+                (entry, Some(old))
+            }
+        };
+        let versions = [old.as_deref(), Some(&*new)];
+        self.indexes.iter_mut().for_each(|index| index.replace(entry.key(), entry.get(), versions));
+        self.forget_unreadable(|| Key::of(&*new));
         Some(Change { old, new: Some(new) })
     }
 
-    pub(super) fn remove_uid(&mut self, key: &Key, uid: &str) -> Option<Change<K>> {
-        let same = self.objects.get(key).is_some_and(|known| uid_of(known.as_ref()) == uid);
-        if same { self.remove(key) } else { None }
-    }
-
-    pub(super) fn remove(&mut self, key: &Key) -> Option<Change<K>> {
-        let (key, old) = self.objects.remove_entry(key)?;
-        self.indexes.iter_mut().for_each(|index| index.replace(&key, Some(&old), None));
+    /// Takes out the object of a name if its uid `is_meant`.
+    pub(super) fn remove(&mut self, name: &str, is_meant: impl Fn(&str) -> bool) -> Option<Change<K>> {
+        let (name, place) = self.objects.remove_entry(name)?;
+        let old = place.read().clone();
+        if !is_meant(uid_of(&*old)) {
+            self.objects.insert(name, place);
+            return None;
+        }
+        self.indexes.iter_mut().for_each(|index| index.replace(&name, &place, [Some(&old), None]));
         Some(Change { old: Some(old), new: None })
     }
-}
 
-impl<K> Index<K> {
-    /// Takes note of what an object has become. Most changes leave its words as they were.
-    fn replace(&mut self, key: &Arc<Key>, old: Option<&K>, new: Option<&K>) {
-        let words = |object: Option<&K>| object.map(self.words).unwrap_or_default();
-        let (before, after) = (words(old), words(new));
-        if before == after {
-            return;
-        }
-        before.iter().for_each(|word| self.remove(key, word));
-        after.into_iter().for_each(|word| self.insert(key, word));
-    }
-
-    fn insert(&mut self, key: &Arc<Key>, word: String) {
-        match self.entries.entry(word) {
-            Entry::Vacant(entry) => _ = entry.insert(Keys::One(key.clone())),
-            Entry::Occupied(mut entry) => entry.get_mut().add(key),
-        }
-    }
-
-    fn remove(&mut self, key: &Arc<Key>, word: &str) {
-        if self.entries.get_mut(word).is_some_and(|keys| keys.drop(key)) {
-            self.entries.remove(word);
-        }
+    /// Hardly ever is there anything to make a key for.
+    pub(super) fn forget_unreadable(&mut self, key: impl FnOnce() -> Key) -> Option<Arc<Unreadable>> {
+        if self.unreadable.is_empty() { None } else { self.unreadable.remove(&key()) }
     }
 }
 
-impl Keys {
-    fn add(&mut self, key: &Arc<Key>) {
-        match self {
-            Self::One(only) if only == key => {}
-            Self::One(only) => *self = Self::Many(BTreeSet::from([only.clone(), key.clone()])),
-            Self::Many(keys) => _ = keys.insert(key.clone()),
-        }
-    }
-
-    /// Whether nothing is left.
-    fn drop(&mut self, key: &Arc<Key>) -> bool {
-        match self {
-            Self::One(only) => only == key,
-            Self::Many(keys) => {
-                keys.remove(key);
-                keys.is_empty()
-            }
-        }
-    }
+/// Whether a version of an object is of this revision or a later one.
+pub(super) fn covers<K: Resource>(known: &K, revision: u64) -> bool {
+    revision > 0 && revision_of(known) >= revision
 }

@@ -196,3 +196,22 @@ async fn a_kind_that_is_not_there_settles_the_cache_without_filling_it() {
     }
     assert!(informer.is_absent() && !informer.is_synced());
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_version_is_decoded_twice() {
+    static READ: parking_lot::Mutex<Vec<String>> = parking_lot::Mutex::new(Vec::new());
+    fn read(text: &str) -> Result<Pod, crate::ReadError> {
+        READ.lock().push(crate::Head::of(text).version.into());
+        Ok(serde_json::from_str(text)?)
+    }
+    let pod = super::pod;
+    let events = [("ADDED", pod("ours", "2")), ("ADDED", pod("b", "3")), ("DELETED", pod("a", "4"))];
+    let again = list("5", "", &[pod("b", "3"), pod("c", "5"), pod("ours", "2")]);
+    let (source, _) = source(vec![list("1", "", &[pod("a", "1")]), watch(&events), failure(410), again]);
+    let pods = Informer::default();
+    pods.absorb_text(&pod("ours", "2").to_string(), read);
+    _ = tokio::time::timeout(std::time::Duration::from_secs(60), pods.follow_text(source, read)).await;
+    pods.absorb_text(&pod("c", "5").to_string(), read);
+    assert_eq!(*READ.lock(), ["2", "1", "3", "5"]);
+    assert_eq!(pods.list().len(), 3);
+}

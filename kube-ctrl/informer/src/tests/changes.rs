@@ -59,8 +59,12 @@ async fn a_kind_that_is_not_there_is_said_once_and_asked_for_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kind_of_an_alpha_version_may_be_forbidden() {
-    for (path, expected) in [("/apis/g/v1alpha1/things", "absent"), ("/apis/g/v1/things", "listed 1")] {
+async fn a_kind_of_an_unstable_version_may_be_forbidden() {
+    for (path, expected) in [
+        ("/apis/g/v1alpha1/things", "absent"),
+        ("/apis/g/v1beta1/things", "absent"),
+        ("/apis/g/v1/things", "listed 1"),
+    ] {
         let (client, _) = serving(vec![failure(403), list("1", "", &[])]);
         let told = Source::new(client, path, 1).events(decode::<Pod>).take(2).map(word);
         assert_eq!(told.collect::<Vec<_>>().await, ["begun", expected], "{path}");
