@@ -8,7 +8,7 @@ use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet}
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::ReplicationController;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
-use kube::core::{Selector, SelectorExt};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -31,14 +31,14 @@ pub(crate) fn orphans_of(namespace: &str) -> String {
 /// An object that controls others, which it knows by their labels.
 pub(crate) trait Owner: Kind {
     /// What the labels must be like; none if the owner can have nothing.
-    fn selector(&self) -> Option<LabelSelector>;
+    fn selector(&self) -> Option<Cow<'_, LabelSelector>>;
 }
 
 macro_rules! owners {
     ($($owner:ty),*) => {$(
         impl Owner for $owner {
-            fn selector(&self) -> Option<LabelSelector> {
-                self.spec.as_ref().map(|spec| spec.selector.clone())
+            fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
+                self.spec.as_ref().map(|spec| Cow::Borrowed(&spec.selector))
             }
         }
     )*};
@@ -47,21 +47,21 @@ macro_rules! owners {
 owners!(ReplicaSet, Deployment, StatefulSet, DaemonSet);
 
 impl Owner for Job {
-    fn selector(&self) -> Option<LabelSelector> {
-        self.spec.as_ref()?.selector.clone()
+    fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
+        self.spec.as_ref()?.selector.as_ref().map(Cow::Borrowed)
     }
 }
 
 impl Owner for CronJob {
-    fn selector(&self) -> Option<LabelSelector> {
+    fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
         None
     }
 }
 
 impl Owner for ReplicationController {
-    fn selector(&self) -> Option<LabelSelector> {
+    fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
         let spec = self.spec.as_ref()?;
-        Some(LabelSelector { match_labels: spec.selector.clone(), match_expressions: None })
+        Some(Cow::Owned(LabelSelector { match_labels: spec.selector.clone(), match_expressions: None }))
     }
 }
 
@@ -72,12 +72,24 @@ pub(crate) fn says_something(selector: &LabelSelector) -> bool {
 }
 
 /// Whether labels match what an owner selects; an absent, broken or empty selector matches nothing, as for every workload.
-pub(crate) fn fits<O: Owner>(owner: &O) -> impl Fn(Option<&BTreeMap<String, String>>) -> bool + use<O> {
-    let selector = owner.selector().filter(says_something).and_then(|known| Selector::try_from(known).ok());
-    move |labels| {
-        let none = BTreeMap::new();
-        selector.as_ref().is_some_and(|selector| selector.matches(labels.unwrap_or(&none)))
-    }
+pub(crate) fn fits<O: Owner>(owner: &O) -> impl Fn(Option<&BTreeMap<String, String>>) -> bool {
+    let selector = owner.selector().filter(|selector| says_something(selector));
+    move |labels| selector.as_ref().is_some_and(|selector| selects(selector, labels))
+}
+
+/// Whether labels are what a selector asks for; a broken one matches nothing. Nothing is built for it, as most are asked once.
+pub(crate) fn selects(selector: &LabelSelector, labels: Option<&BTreeMap<String, String>>) -> bool {
+    let label = |name: &String| labels?.get(name);
+    selector.match_labels.iter().flatten().all(|(name, value)| label(name) == Some(value))
+        && selector.match_expressions.iter().flatten().all(|term| {
+            match (term.operator.as_str(), &term.values, label(&term.key)) {
+                ("In", Some(values), label) => label.is_some_and(|label| values.contains(label)),
+                ("NotIn", Some(values), label) => label.is_none_or(|label| !values.contains(label)),
+                ("Exists", _, label) => label.is_some(),
+                ("DoesNotExist", _, label) => label.is_none(),
+                _ => false,
+            }
+        })
 }
 
 /// The owners that a changed object concerns: its controller, or any that could adopt it.
@@ -96,6 +108,7 @@ pub(crate) fn owners_of<O: Owner, K: Kind>(owners: &Informer<O>, change: &Change
             }
         }
     }
+    keys.dedup();
     keys
 }
 

@@ -38,10 +38,17 @@ pub struct Config {
     pub controllers: Vec<String>,
     /// The certificate authority, as PEM, that `kube-root-ca.crt` config maps carry. Default: empty, which publishes none.
     pub root_ca: String,
-    /// The IPv4 network that nodes get their pod networks from, as `address/length`. Default: `10.244.0.0/16`.
+    /// The network that nodes get their pod networks from, as `address/length`, or one of each family with a comma between them.
+    /// Default: `10.244.0.0/16`.
     pub cluster_cidr: String,
-    /// The prefix length of one node's pod network. Default: 24.
+    /// The prefix length of one node's IPv4 pod network. Default: 24.
     pub node_cidr_mask: u8,
+    /// The same for IPv6. Default: 64.
+    pub node_cidr_mask_ipv6: u8,
+    /// The ranges of services, of which no node gets a part. Default: none.
+    pub service_cidrs: Vec<ipnet::IpNet>,
+    /// The most endpoints that are put into a slice, 1 to 1000. Default: 100.
+    pub max_endpoints_per_slice: usize,
     /// How long a node may be silent before it counts as unreachable. Default: 40 s.
     pub node_monitor_grace: Duration,
     /// How often nodes are looked at. Default: 5 s.
@@ -63,6 +70,9 @@ impl Default for Config {
             root_ca: String::new(),
             cluster_cidr: "10.244.0.0/16".into(),
             node_cidr_mask: 24,
+            node_cidr_mask_ipv6: 64,
+            service_cidrs: Vec::new(),
+            max_endpoints_per_slice: crate::endpointslice::CAPACITY,
             node_monitor_grace: Duration::from_secs(40),
             node_monitor_period: Duration::from_secs(5),
             terminated_pod_threshold: 12_500,
@@ -90,7 +100,10 @@ impl Config {
         if self.node_monitor_period.is_zero() {
             return Err(Error::Config("the node monitor period is zero"));
         }
-        crate::nodeipam::Pool::parse(&self.cluster_cidr, self.node_cidr_mask).map(|_| ())
+        if !(1..=1000).contains(&self.max_endpoints_per_slice) {
+            return Err(Error::Config("a slice must have room for 1 to 1000 endpoints"));
+        }
+        crate::nodeipam::Pool::all(self).map(|_| ())
     }
 
     /// Whether a controller is to run.

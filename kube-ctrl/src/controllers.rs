@@ -6,8 +6,8 @@ use crate::{
     deployment, disruption, endpoints, endpointslice, endpointslicemirroring, ephemeralvolume,
     garbagecollector, horizontalpodautoscaler, job, namespace, nodeipam, nodelifecycle, persistentvolume,
     podgc, policystatus, replicaset, replicationcontroller, resourceclaim, resourcequota, serviceaccount,
-    serviceaccounttoken, servicecidr, statefulset, tainteviction, ttl, ttlafterfinished, volumeexpansion,
-    volumeprotection,
+    serviceaccounttoken, servicecidr, statefulset, storageversionmigrator, tainteviction, ttl,
+    ttlafterfinished, volumeexpansion, volumeprotection,
 };
 use std::sync::Arc;
 
@@ -44,12 +44,11 @@ pub(crate) const ROWS: &[Row] = &[
         s.add_with(horizontalpodautoscaler::HorizontalPodAutoscalerController::new)
     }),
     row("disruption-controller", |s| s.add(disruption::DisruptionController::new)),
-    row("endpointslice-controller", |s| s.add(endpointslice::EndpointSliceController::new)),
+    row("endpointslice-controller", |s| s.add_with(endpointslice::EndpointSliceController::configured)),
     row("endpoints-controller", |s| s.add(endpoints::EndpointsController::new)),
     row("node-ipam-controller", |s| {
-        let pool = nodeipam::Pool::parse(&s.config.cluster_cidr, s.config.node_cidr_mask)?;
-        let metrics = s.metrics.clone();
-        s.add(|informers| nodeipam::NodeIpamController::new(informers, pool).counting(metrics))
+        let (pools, metrics) = (nodeipam::Pool::all(&s.config)?, s.metrics.clone());
+        s.add_with(|informers, config| nodeipam::NodeIpamController::over(informers, pools, config, metrics))
     }),
     row("node-lifecycle-controller", |s| {
         let rates = s.eviction_rates;
@@ -112,6 +111,7 @@ pub(crate) const ROWS: &[Row] = &[
         s.add(volumeprotection::ClassProtectionController::new)
     }),
     row("validatingadmissionpolicy-status-controller", |s| s.add(policystatus::PolicyStatusController::new)),
+    row("storage-version-migrator-controller", |s| s.add(storageversionmigrator::Migrator::new)),
     row("garbage-collector-controller", |s| {
         let collector =
             garbagecollector::GarbageCollector::new(&Arc::new(s.informers.share(s.client(), false)))

@@ -34,7 +34,7 @@
 //! A HorizontalPodAutoscaler needs an API server that has metrics: those of pods can come from the crate
 //! `kube-ctrl-metrics`.
 //!
-//! Not here are upstream's controllers for stored versions, taints of devices, warnings about SELinux, trust
+//! Not here are upstream's controllers for the `StorageVersion`s of API servers, taints of devices, warnings about SELinux, trust
 //! bundles and certificates of pods.
 //!
 //! All controllers share one cache for each kind, the garbage collector too. A pod takes less than 10 KB there, all its
@@ -64,6 +64,7 @@
 //! | [`serviceaccounttoken`], [`bootstraptoken`], [`certificates`] | who may come in, and as whom |
 //! | [`clusterroleaggregation`] | cluster roles that are made of others |
 //! | [`policystatus`] | whether admission policies make sense |
+//! | [`storageversionmigrator`] | objects written anew, in the version and with the key that the server has now |
 //! | [`resourcequota`] | what is used of each quota |
 //! | [`cloud`] | load balancers, routes and machines of a cloud, or of this machine |
 //! | [`garbagecollector`], [`podgc`] | deleting what nobody wants any more |
@@ -102,6 +103,7 @@ pub mod serviceaccount;
 pub mod serviceaccounttoken;
 pub mod servicecidr;
 pub mod statefulset;
+pub mod storageversionmigrator;
 pub mod tainteviction;
 pub mod ttl;
 pub mod ttlafterfinished;

@@ -257,11 +257,17 @@ impl Waiting {
         if missing.is_empty() {
             return (self.start)(tasks, shutdown);
         }
-        tracing::warn!(
-            controller = self.name,
-            kinds = missing.join(", "),
-            "waiting for kinds that the server does not have"
-        );
+        // Servers have unstable versions only where somebody has switched them on.
+        let stable: Vec<_> = missing
+            .iter()
+            .filter(|kind| !["alpha", "beta"].iter().any(|word| kind.version.contains(word)))
+            .collect();
+        if !stable.is_empty() {
+            let kinds =
+                Vec::from_iter(stable.iter().map(|kind| format!("{} {}", kind.api_version, kind.kind)))
+                    .join(", ");
+            tracing::warn!(controller = self.name, kinds, "waiting for kinds that the server does not have");
+        }
         let (within, shutdown) = (tasks.clone(), shutdown.clone());
         tasks.spawn(async move {
             if shutdown.run_until_cancelled(self.informers.synced()).await.is_some() {

@@ -71,6 +71,7 @@ const TABLE: &[(&str, &str, &str, &str)] = &[
     ("serviceaccount-controller", "serviceaccount", "service-account-controller", "serviceaccount"),
     ("serviceaccount-token-controller", "serviceaccount-token", "", "serviceaccount_tokens_service"),
     ("statefulset-controller", "statefulset", SAME, "statefulset"),
+    ("storage-version-migrator-controller", "", SAME, "storage-version-migrator-controller"),
     ("taint-eviction-controller", "", NODES, "noexec_taint_pod"),
     ("token-cleaner-controller", "tokencleaner", "token-cleaner", "token_cleaner"),
     ("ttl-after-finished-controller", "ttl-after-finished", SAME, "ttl_jobs_to_delete"),

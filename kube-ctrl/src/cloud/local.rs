@@ -50,6 +50,14 @@ impl LocalBalancers {
 
     /// The address that the service has or asks for, or else the first one that nobody has.
     fn choose(&self, service: &Service) -> Result<IpAddr, CloudError> {
+        let family = if self.range.addr().is_ipv4() { "IPv4" } else { "IPv6" };
+        let families = service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref());
+        if families.is_some_and(|families| !families.iter().any(|known| known == family)) {
+            return Err(CloudError::Failed(format!(
+                "the addresses of {} are {family}, and the service is not",
+                self.range
+            )));
+        }
         let (own, all, mut given) = (uid(service), self.services.list(), self.given.lock());
         given
             .retain(|uid, _| *uid == own || all.iter().any(|known| known.metadata.uid.as_ref() == Some(uid)));

@@ -1,7 +1,7 @@
 //! Routes to the pod network of each node.
 
 use super::{CloudConfig, CloudError, CloudProvider, Route};
-use crate::runner::{Action, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
+use crate::runner::{Action, Informer, Informers, Key, Note, Patch, Plan, Reconcile, Target, Wiring};
 use crate::{Error, Result};
 use ipnet::IpNet;
 use jiff::Timestamp;
@@ -23,9 +23,9 @@ pub struct RouteController {
     period: Duration,
 }
 
-/// The nodes, and whether each can be reached.
+/// The nodes, and why each cannot be reached if it cannot.
 #[derive(Debug)]
-pub struct View(pub(super) Vec<(Arc<Node>, bool)>);
+pub struct View(pub(super) Vec<(Arc<Node>, Option<String>)>);
 
 impl RouteController {
     /// A controller for routes into the ranges that the configuration names.
@@ -80,7 +80,7 @@ impl Reconcile for RouteController {
             |error: CloudError| Error::Pending(format!("the routes of {}: {error}", self.cloud.name()));
         let (known, nodes) = (routes.list().await.map_err(pending)?, self.nodes.list());
         let (new, stale) = difference(&known, &nodes, &self.cidrs);
-        let mut reached: BTreeMap<String, bool> = BTreeMap::new();
+        let mut failures = BTreeMap::new();
         // An address leads to one place: the old way goes first.
         for route in &stale {
             if let Err(error) = routes.delete(route).await {
@@ -88,22 +88,28 @@ impl Reconcile for RouteController {
             }
         }
         for route in &new {
-            let made = routes.create(route).await;
-            if let Err(error) = &made {
-                tracing::warn!(node = route.node, destination = %route.destination, %error, "cannot make a route");
+            let began = tokio::time::Instant::now();
+            if let Err(error) = routes.create(route).await {
+                let (Route { node, destination }, took) = (route, began.elapsed());
+                failures.insert(
+                    node.as_str(),
+                    format!("Could not create route {destination} for node {node} after {took:?}: {error}"),
+                );
             }
-            *reached.entry(route.node.clone()).or_insert(true) &= made.is_ok();
         }
         let state = |node: Arc<Node>| {
             let name = node.metadata.name.as_deref().unwrap_or_default();
-            let reached = reached.get(name).copied().unwrap_or(true);
-            wanted(&node).next().map(|_| (node.clone(), reached))
+            wanted(&node).next().map(|_| (node.clone(), failures.get(name).cloned()))
         };
         Ok(Some(View(nodes.into_iter().filter_map(state).collect())))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
-        let steps = view.0.iter().filter_map(|(node, reached)| step(node, *reached, now));
+        let steps = view.0.iter().flat_map(|(node, failure)| {
+            let told =
+                failure.iter().map(|why| Note::warning(node.as_ref(), "FailedToCreateRoute", why).into());
+            told.chain(step(node, failure.is_none(), now))
+        });
         Plan::of(steps.collect()).again_after(self.period)
     }
 }

@@ -149,3 +149,27 @@ fn a_service_tells_how_its_load_balancer_is() {
     let removed = service::View::Removed { service: service.clone(), answer: Ok(()), retry };
     assert_eq!(told(removed).0, [json!({"loadBalancer": null}), json!("Deleted load balancer"), json!([])]);
 }
+
+#[tokio::test]
+async fn a_service_gets_no_address_of_another_family() {
+    let balancers = LocalBalancers::new(Informer::default(), "192.0.2.0/29".parse().unwrap());
+    for (families, expected) in [(json!(["IPv6"]), false), (json!(["IPv6", "IPv4"]), true)] {
+        assert_eq!(
+            balancers.ensure(&balanced("a", json!({"ipFamilies": families}), ""), &[]).await.is_ok(),
+            expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_route_that_cannot_be_made_is_told() {
+    use crate::runner::{Informers, Reconcile};
+    let routes = super::RouteController::new(
+        &Informers::silent(),
+        Arc::new(super::MemoryCloud::default()),
+        &Default::default(),
+    );
+    let view = super::route::View(vec![(node("a", json!({})), Some("no".into()))]);
+    let told = format!("{:?}", routes.plan(&view, jiff::Timestamp::UNIX_EPOCH));
+    assert!(told.contains("FailedToCreateRoute") && told.contains("NoRouteCreated"), "{told}");
+}

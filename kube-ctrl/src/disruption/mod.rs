@@ -13,8 +13,6 @@ use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::core::{Selector, SelectorExt};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The controller `disruption-controller`.
@@ -45,23 +43,16 @@ impl DisruptionController {
     }
 }
 
-/// Whether a budget is for pods with these labels: without a selector for none, with an empty one for all.
-fn selects(budget: &PodDisruptionBudget) -> impl Fn(Option<&BTreeMap<String, String>>) -> bool + use<> {
-    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.clone());
-    let selector = selector.and_then(|selector| Selector::try_from(selector).ok());
-    move |labels| {
-        let none = BTreeMap::new();
-        selector.as_ref().is_some_and(|selector| selector.matches(labels.unwrap_or(&none)))
-    }
+/// Whether a budget is for a pod: without a selector for none, with an empty one for all.
+fn selects(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
+    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+    selector.is_some_and(|selector| crate::claim::selects(selector, pod.metadata.labels.as_ref()))
 }
 
 fn budgets_of(budgets: &Informer<PodDisruptionBudget>, change: &Change<Pod>) -> Vec<Key> {
     let Some(pod) = change.latest() else { return Vec::new() };
     let all = budgets.in_namespace(pod.metadata.namespace.as_deref().unwrap_or_default());
-    let concerned = all.iter().filter(|budget| {
-        let selects = selects(budget);
-        change.versions().any(|pod| selects(pod.metadata.labels.as_ref()))
-    });
+    let concerned = all.iter().filter(|budget| change.versions().any(|pod| selects(budget, pod)));
     let marked = change.new.as_ref().filter(|pod| stale::mark(pod).is_some()).map(|pod| {
         let Key { namespace, name } = Key::of(pod.as_ref());
         Key::new(namespace, format!("{POD}{name}"))
@@ -88,9 +79,8 @@ impl Reconcile for DisruptionController {
             return Ok(self.pods.get(&Key::new(&key.namespace, name)).map(View::Pod));
         }
         let Some(budget) = self.budgets.get(key) else { return Ok(None) };
-        let selects = selects(&budget);
         let mut pods = self.pods.in_namespace(&key.namespace);
-        pods.retain(|pod| selects(pod.metadata.labels.as_ref()));
+        pods.retain(|pod| selects(&budget, pod));
         let scale = if plan::asks_owners(&budget) {
             self.owners.scale(&pods).await
         } else {

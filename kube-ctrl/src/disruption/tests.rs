@@ -82,9 +82,12 @@ fn where_nobody_knows_nothing_may_go() {
 #[test]
 fn no_selector_selects_nothing_and_an_empty_one_everything() {
     let check = |selector: Value, expected: bool| {
-        let labels = [("a".to_owned(), "b".to_owned())].into();
+        let labels = json!({"a": "b"});
         assert_eq!(
-            selects(&budget(json!({"selector": selector}), json!({})))(Some(&labels)),
+            selects(
+                &budget(json!({"selector": selector}), json!({})),
+                &serde_json::from_value(json!({"metadata": {"labels": labels}})).unwrap()
+            ),
             expected,
             "{selector}"
         );

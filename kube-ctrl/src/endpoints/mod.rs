@@ -47,7 +47,10 @@ impl Reconcile for EndpointsController {
         wiring.watch::<Pod>(move |change| backends::services_of(&services, change));
         wiring.watch::<Endpoints>(|change| {
             let lost = change.old.as_ref().filter(|_| change.new.is_none());
-            lost.map(|endpoints| Key::of(endpoints.as_ref())).into_iter().collect()
+            // The service may have gone while no controller ran.
+            let found =
+                change.new.as_ref().filter(|endpoints| change.old.is_none() && plan::is_ours(endpoints));
+            lost.or(found).map(|endpoints| Key::of(endpoints.as_ref())).into_iter().collect()
         });
     }
 

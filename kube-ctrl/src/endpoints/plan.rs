@@ -45,6 +45,15 @@ pub(super) fn plan(view: &View) -> Plan {
     }
 }
 
+pub(super) fn is_ours(endpoints: &Endpoints) -> bool {
+    endpoints
+        .metadata
+        .labels
+        .as_ref()
+        .and_then(|labels| labels.get(MANAGED_BY))
+        .is_some_and(|by| by == MANAGER)
+}
+
 fn is_same(known: &Endpoints, wanted: &Endpoints) -> bool {
     let subsets = |endpoints: &Endpoints| endpoints.subsets.clone().unwrap_or_default();
     let annotations = |endpoints: &Endpoints| endpoints.metadata.annotations.clone().unwrap_or_default();

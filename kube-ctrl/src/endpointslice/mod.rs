@@ -8,7 +8,7 @@ mod tests;
 use crate::metrics::Tally;
 use crate::nodelifecycle::ZONE;
 use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
-use crate::{Result, backends};
+use crate::{Config, Result, backends};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -20,6 +20,9 @@ pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// On a slice: who keeps it.
 pub(crate) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 
+/// The most endpoints in a slice, unless the configuration says otherwise.
+pub(crate) const CAPACITY: usize = 100;
+
 const BY_SERVICE: &str = "service";
 
 /// The controller `endpointslice-controller`.
@@ -29,6 +32,7 @@ pub struct EndpointSliceController {
     pods: Informer<Pod>,
     nodes: Informer<Node>,
     slices: Informer<EndpointSlice>,
+    capacity: usize,
 }
 
 /// A service, its pods and the slices it has.
@@ -41,6 +45,7 @@ pub struct View {
     zones: BTreeMap<String, String>,
     /// All nodes, if the endpoints are to be divided by what zones have.
     nodes: Vec<Arc<Node>>,
+    capacity: usize,
 }
 
 impl EndpointSliceController {
@@ -50,7 +55,17 @@ impl EndpointSliceController {
         slices.index(BY_SERVICE, |slice| {
             service_of(slice, plan::MANAGER).map(|key| key.to_string()).into_iter().collect()
         });
-        Self { services: informers.get(), pods: informers.get(), nodes: informers.get(), slices }
+        Self {
+            services: informers.get(),
+            pods: informers.get(),
+            nodes: informers.get(),
+            slices,
+            capacity: CAPACITY,
+        }
+    }
+
+    pub(crate) fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
+        Self { capacity: config.max_endpoints_per_slice, ..Self::new(informers) }
     }
 
     fn zones(&self, pods: &[Arc<Pod>]) -> BTreeMap<String, String> {
@@ -103,7 +118,7 @@ impl Reconcile for EndpointSliceController {
         slices.retain(|slice| slice.metadata.deletion_timestamp.is_none());
         let zones = self.zones(&pods);
         let nodes = if hints::by_part(&service) { self.nodes.list() } else { Vec::new() };
-        Ok(Some(View { service, pods, slices, zones, nodes }))
+        Ok(Some(View { service, pods, slices, zones, nodes, capacity: self.capacity }))
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {

@@ -12,8 +12,6 @@ use std::sync::Arc;
 
 pub(super) const MANAGER: &str = "endpointslice-controller.k8s.io";
 const RESERVED: [&str; 3] = [SERVICE_NAME, MANAGED_BY, backends::HEADLESS];
-/// The most endpoints a slice may have.
-pub(super) const CAPACITY: usize = 100;
 
 /// What tells endpoints apart: the pod, or without one the addresses.
 type Identity = (Option<String>, Vec<String>);
@@ -122,7 +120,7 @@ fn fill(
     filled.sort_by_key(|(slice, endpoints)| slice.endpoints == *endpoints);
     for (slice, endpoints) in &mut filled {
         let written = slice.endpoints != *endpoints;
-        let room = CAPACITY.saturating_sub(endpoints.len());
+        let room = view.capacity.saturating_sub(endpoints.len());
         // One that is right already is only touched if it can take all that is left.
         if !fresh.is_empty() && (written || fresh.len() <= room) {
             let taken = fresh.len().min(room);
@@ -138,7 +136,7 @@ fn fill(
             actions.extend(update(view, &slice, endpoints, group.ports.clone()));
         }
     }
-    for endpoints in fresh.chunks(CAPACITY) {
+    for endpoints in fresh.chunks(view.capacity) {
         count += 1;
         actions.push(create(view, address_type, endpoints.to_vec(), group.ports.clone()));
     }

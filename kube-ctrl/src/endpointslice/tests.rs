@@ -34,7 +34,14 @@ fn pod(number: usize, port: i32, ready: bool, deleting: bool) -> Arc<Pod> {
 }
 
 fn view(service: Arc<Service>, pods: Vec<Arc<Pod>>, slices: Vec<Arc<EndpointSlice>>) -> View {
-    View { service, pods, slices, zones: BTreeMap::from([("n1".into(), "z1".into())]), nodes: Vec::new() }
+    View {
+        service,
+        pods,
+        slices,
+        zones: BTreeMap::from([("n1".into(), "z1".into())]),
+        nodes: Vec::new(),
+        capacity: 100,
+    }
 }
 
 fn writes(view: &View) -> Vec<Action> {
@@ -190,4 +197,20 @@ fn each_zone_gets_its_part_of_the_endpoints() {
     assert_eq!(writes(&of(4, stored(created(&first)))), [], "nothing to do");
     let few = "Insufficient number of endpoints (1 endpoints, 2 zones), addressType: IPv4";
     assert_eq!(told(&writes(&of(1, vec![]))), few);
+}
+
+#[test]
+fn each_family_has_slices_of_its_own_up_to_their_capacity() {
+    let mut pods: Vec<_> = (1..=3).map(|number| pod(number, 80, true, false)).collect();
+    let addresses = Arc::make_mut(&mut pods[0]).status.as_mut().unwrap().pod_ips.as_mut().unwrap();
+    addresses.push(serde_json::from_value(json!({"ip": "fd00::1"})).unwrap());
+    let both =
+        View { capacity: 2, ..view(service(json!({"ipFamilies": ["IPv6", "IPv4"]})), pods.clone(), vec![]) };
+    let slices = created(&writes(&both));
+    let sizes: Vec<_> =
+        slices.iter().map(|slice| (slice.address_type.as_str(), slice.endpoints.len())).collect();
+    assert_eq!(sizes, [("IPv6", 1), ("IPv4", 2), ("IPv4", 1)]);
+    assert_eq!(slices[0].endpoints[0].addresses, ["fd00::1"]);
+    let single = writes(&view(service(json!({})), pods, stored(slices)));
+    assert!(matches!(&single[..], [Action::Delete(slice)] if slice.target.key.name == "web-0"), "{single:?}");
 }

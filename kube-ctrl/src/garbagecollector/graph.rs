@@ -1,87 +1,31 @@
 //! One cache per resource, searched by uid and by owner: the one that other controllers have too, or one of metadata alone.
 
+use super::node::{Node, owners};
+use super::notice::{concerned, notice};
 use crate::discovery::{Discovered, Discovery};
-use crate::runner::{Anything, Described, Informer, Informers, Key, Keys, Queue};
+use crate::runner::{Anything, Informer, Informers, Keys, Queue};
 use crate::{Error, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::PartialObjectMeta;
 use parking_lot::{Mutex, RwLock};
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The finalizer of an object that waits for its dependents to be deleted.
-pub(super) const FOREGROUND: &str = "foregroundDeletion";
-/// The finalizer of an object that waits for its dependents to be let go.
-pub(super) const ORPHAN: &str = "orphan";
 /// A resource that cannot be listed for this long is gone on without.
 const PATIENCE: Duration = Duration::from_secs(30);
-
-/// An object and the resource it belongs to.
-#[derive(Clone)]
-pub(super) struct Node {
-    pub(super) resource: Arc<Discovered>,
-    object: Arc<dyn Described>,
-}
-
-impl fmt::Debug for Node {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node")
-            .field("resource", &self.resource)
-            .field("uid", &self.uid())
-            .finish_non_exhaustive()
-    }
-}
-
-impl Node {
-    pub(super) fn metadata(&self) -> &ObjectMeta {
-        self.object.metadata()
-    }
-
-    pub(super) fn uid(&self) -> &str {
-        self.metadata().uid.as_deref().unwrap_or_default()
-    }
-
-    pub(super) fn namespace(&self) -> &str {
-        self.metadata().namespace.as_deref().unwrap_or_default()
-    }
-
-    pub(super) fn owners(&self) -> &[OwnerReference] {
-        owners(self.metadata())
-    }
-
-    pub(super) fn has_finalizer(&self, name: &str) -> bool {
-        has_finalizer(self.metadata(), name)
-    }
-
-    pub(super) fn is_deleting(&self) -> bool {
-        self.metadata().deletion_timestamp.is_some()
-    }
-
-    /// Whether it waits for its dependents to be deleted.
-    pub(super) fn waits_for_dependents(&self) -> bool {
-        self.is_deleting() && self.has_finalizer(FOREGROUND)
-    }
-}
-
-fn owners(metadata: &ObjectMeta) -> &[OwnerReference] {
-    metadata.owner_references.as_deref().unwrap_or_default()
-}
-
-fn has_finalizer(metadata: &ObjectMeta, name: &str) -> bool {
-    metadata.finalizers.iter().flatten().any(|finalizer| finalizer == name)
-}
 
 /// Every object there is.
 #[derive(Default)]
 pub(super) struct Graph {
     watched: RwLock<Vec<Watched>>,
     /// Resources whose shared caches tell of changes: they do so for good.
-    heard: Mutex<HashSet<String>>,
+    heard: Mutex<HashMap<String, Arc<AtomicBool>>>,
     /// What the server had when it was last asked.
     seen: Mutex<Option<Arc<Discovery>>>,
 }
@@ -89,8 +33,24 @@ pub(super) struct Graph {
 struct Watched {
     resource: Arc<Discovered>,
     objects: Arc<dyn Anything>,
+    /// Whether any of them has ever had an owner. Of most resources none has.
+    owned: Arc<AtomicBool>,
     since: Instant,
     stop: CancellationToken,
+}
+
+impl Watched {
+    #[inline]
+    fn owned_by(&self, uid: &str) -> Vec<Node> {
+        if !self.owned.load(Ordering::SeqCst) {
+            return Vec::new();
+        }
+        self.objects
+            .owned_by(uid)
+            .into_iter()
+            .map(|object| Node { resource: self.resource.clone(), object })
+            .collect()
+    }
 }
 
 impl fmt::Debug for Graph {
@@ -111,7 +71,22 @@ impl Graph {
 
     /// Every object that names this uid as an owner.
     pub(super) fn dependents(&self, uid: &str) -> Vec<Node> {
-        self.search(|objects| objects.owned_by(uid))
+        self.watched.read().iter().flat_map(|watched| watched.owned_by(uid)).collect()
+    }
+
+    /// Whether anything may name this uid as an owner. Watches ask this, which must not wait while resources are added.
+    pub(super) fn may_own(&self, uid: &str) -> bool {
+        self.watched.try_read().is_none_or(|all| all.iter().any(|watched| !watched.owned_by(uid).is_empty()))
+    }
+
+    /// Whether an object's owner is known to be there and to stay. Does not wait either.
+    pub(super) fn surely_lives(&self, owner: &OwnerReference, of: &ObjectMeta) -> bool {
+        let Some(all) = self.watched.try_read() else { return false };
+        let caches = all.iter().filter(|watched| watched.resource.resource.kind == owner.kind);
+        caches.flat_map(|watched| watched.objects.of_uid(&owner.uid)).any(|found| {
+            let ObjectMeta { namespace, deletion_timestamp, .. } = found.metadata();
+            deletion_timestamp.is_none() && (namespace.is_none() || *namespace == of.namespace)
+        })
     }
 
     /// The keys of all objects that there may be something to do about.
@@ -119,15 +94,6 @@ impl Graph {
         let caches: Vec<_> = self.watched.read().iter().map(|watched| watched.objects.clone()).collect();
         let objects = caches.into_iter().flat_map(|objects| objects.all());
         Box::new(objects.filter_map(|object| concerned(None, object.metadata())))
-    }
-
-    fn search(&self, find: impl Fn(&dyn Anything) -> Vec<Arc<dyn Described>>) -> Vec<Node> {
-        let watched = self.watched.read();
-        let nodes = watched.iter().flat_map(|watched| {
-            let found = find(watched.objects.as_ref()).into_iter();
-            found.map(|object| Node { resource: watched.resource.clone(), object })
-        });
-        nodes.collect()
     }
 
     /// The resource of a kind.
@@ -155,7 +121,7 @@ impl Graph {
 
     /// Starts watching new resources and stops watching those that are gone.
     pub(super) async fn rediscover(
-        &self,
+        self: &Arc<Self>,
         informers: &Informers,
         queue: &Arc<Queue>,
         tasks: &TaskTracker,
@@ -188,7 +154,7 @@ impl Graph {
     }
 
     fn watch(
-        &self,
+        self: &Arc<Self>,
         resource: Discovered,
         informers: &Informers,
         queue: &Arc<Queue>,
@@ -196,40 +162,22 @@ impl Graph {
     ) -> Watched {
         let (stop, queue) = (shutdown.child_token(), queue.clone());
         let shared = informers.anything(&resource.resource);
-        let is_new = shared.is_none() || self.heard.lock().insert(resource.group_resource());
+        let fresh = Arc::<AtomicBool>::default();
+        let heard = |_| self.heard.lock().entry(resource.group_resource()).or_insert(fresh.clone()).clone();
+        let owned = shared.as_ref().map_or(fresh.clone(), heard);
         let objects = shared.unwrap_or_else(|| {
             let informer = Informer::<PartialObjectMeta>::default();
             informers.watch_owners(&resource.resource, &informer, tasks, &stop);
             Arc::new(informer)
         });
         objects.index_owners();
-        if is_new {
-            objects.notify(Arc::new(move |old, new| notice(old, new, &queue)));
+        if Arc::ptr_eq(&owned, &fresh) {
+            let graph = Arc::downgrade(self);
+            objects.notify(Arc::new(move |old, new| {
+                fresh.fetch_or(new.is_some_and(|new| !owners(new).is_empty()), Ordering::SeqCst);
+                graph.upgrade().inspect(|graph| notice(graph, old, new, &queue));
+            }));
         }
-        Watched { resource: Arc::new(resource), objects, since: Instant::now(), stop }
-    }
-}
-
-/// The key of an object that has to be looked at itself, now that it has changed.
-fn concerned(old: Option<&ObjectMeta>, new: &ObjectMeta) -> Option<Key> {
-    let is_concerned = match new.deletion_timestamp {
-        Some(_) => has_finalizer(new, FOREGROUND) || has_finalizer(new, ORPHAN),
-        None => !owners(new).is_empty() && old.is_none_or(|old| owners(old) != owners(new)),
-    };
-    is_concerned.then(|| Key::cluster(new.uid.clone().unwrap_or_default()))
-}
-
-/// What a change may have made necessary: a look at the object itself, and at those it waits for or that wait for it.
-fn notice(old: Option<&ObjectMeta>, new: Option<&ObjectMeta>, queue: &Queue) {
-    let look = |uid: &str| queue.add(Key::cluster(uid));
-    if let Some(new) = new {
-        concerned(old, new).into_iter().for_each(|key| queue.add(key));
-        if let Some(old) = old.filter(|old| owners(old) != owners(new)) {
-            owners(old).iter().for_each(|owner| look(&owner.uid));
-        }
-    } else if let Some(old) = old {
-        // Its dependents have lost an owner, and its owners may have waited for it.
-        look(&format!("{}{}", super::view::DEPENDENTS_OF, old.uid.as_deref().unwrap_or_default()));
-        owners(old).iter().for_each(|owner| look(&owner.uid));
+        Watched { resource: Arc::new(resource), objects, owned, since: Instant::now(), stop }
     }
 }

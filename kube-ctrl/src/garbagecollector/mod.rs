@@ -4,6 +4,8 @@
 //! owner that no cache knows is asked for at the server before its dependents are touched.
 
 mod graph;
+mod node;
+mod notice;
 mod plan;
 mod view;
 

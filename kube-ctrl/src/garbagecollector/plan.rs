@@ -1,24 +1,43 @@
 //! What to do about an object whose owners are gone or going.
 
-use super::graph::{FOREGROUND, Node, ORPHAN};
+use super::node::{FOREGROUND, Node, ORPHAN};
 use super::view::{Case, Owner, View};
-use crate::runner::{Action, Delete, Key, Patch, Plan, Target};
+use crate::runner::{Action, Delete, Key, Note, Patch, Plan, Severity, Target};
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::PropagationPolicy;
 use serde_json::{Value, json};
 
 pub(super) fn plan(view: &View) -> Plan {
-    let mut steps: Vec<Action> = view.0.iter().map(step).collect();
     // One object that cannot be dealt with must not keep the others.
-    Plan::of(if steps.len() > 1 { vec![Action::Together(steps)] } else { std::mem::take(&mut steps) })
+    let plan = Plan::of(vec![Action::Together(view.0.iter().filter_map(step).collect())]);
+    let is_unclear = view.0.iter().any(|case| matches!(case, Case::Unclear));
+    if is_unclear { plan.again_after(super::REDISCOVER / 3) } else { plan }
 }
 
-fn step(case: &Case) -> Action {
-    match case {
+fn step(case: &Case) -> Option<Action> {
+    Some(match case {
         Case::Orphaning { object, dependents } => orphan(object, dependents),
         Case::Unblocked(object) => drop_finalizer(object, FOREGROUND),
         Case::Deserted { object, dependents, owners } => desert(object, dependents, owners),
-    }
+        Case::Misplaced(object, owner) => misplaced(object, owner).into(),
+        Case::Unclear => return None,
+    })
+}
+
+fn misplaced(object: &Node, OwnerReference { api_version, kind, name, uid, .. }: &OwnerReference) -> Note {
+    let (resource, meta, namespace) = (&object.resource.resource, object.metadata(), object.namespace());
+    let about = ObjectReference {
+        api_version: Some(resource.api_version.clone()),
+        kind: Some(resource.kind.clone()),
+        namespace: meta.namespace.clone(),
+        name: meta.name.clone(),
+        uid: meta.uid.clone(),
+        ..ObjectReference::default()
+    };
+    let owner = format!("[{api_version}/{kind}, namespace: {namespace}, name: {name}, uid: {uid}]");
+    let message = format!("ownerRef {owner} does not exist in namespace {namespace:?}");
+    Note { about, severity: Severity::Warning, reason: "OwnerRefInvalidNamespace", message }
 }
 
 /// Lets all dependents go, and only then the object itself.

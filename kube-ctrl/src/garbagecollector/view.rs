@@ -1,6 +1,7 @@
 //! What the collector looks at for one uid.
 
-use super::graph::{FOREGROUND, Graph, Node, ORPHAN};
+use super::graph::Graph;
+use super::node::{FOREGROUND, Node, ORPHAN};
 use crate::runner::Informers;
 use crate::{Error, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -23,6 +24,10 @@ pub(super) enum Case {
     Unblocked(Node),
     /// It lives and at least one of its owners is gone or going.
     Deserted { object: Node, dependents: Vec<Node>, owners: Vec<(OwnerReference, Owner)> },
+    /// It names an owner in a namespace that is not its own.
+    Misplaced(Node, OwnerReference),
+    /// Nobody can tell yet how one of its owners is.
+    Unclear,
 }
 
 /// How an owner is.
@@ -34,6 +39,10 @@ pub(super) enum Owner {
     Dangling,
     /// It is being deleted and waits for its dependents.
     Waiting,
+    /// It is in another namespace, which is as if it did not exist.
+    Elsewhere,
+    /// It is of a kind with namespaces and its dependent is not: nobody can say where to look, so the dependent stays.
+    Nowhere,
 }
 
 /// The answers about owners within one look: many dependents share one.
@@ -41,32 +50,40 @@ type Asked = HashMap<(String, String), Owner>;
 
 pub(super) async fn observe(graph: &Graph, informers: &Informers, key: &str) -> Result<Option<View>> {
     graph.check_synced()?;
-    let mut asked = Asked::new();
-    if let Some(uid) = key.strip_prefix(DEPENDENTS_OF) {
-        let mut cases = Vec::new();
-        for dependent in graph.dependents(uid) {
-            cases.extend(deserted(graph, informers, dependent, &mut asked).await?);
-        }
-        return Ok(Some(View(cases)).filter(|view| !view.0.is_empty()));
-    }
-    let Some(object) = graph.find(key) else { return Ok(None) };
-    let mut cases = Vec::new();
-    if object.is_deleting() && object.has_finalizer(ORPHAN) {
-        let dependents = graph.dependents(key);
-        cases.push(Case::Orphaning { object, dependents });
-    } else if object.is_deleting() && object.has_finalizer(FOREGROUND) {
-        let dependents = graph.dependents(key);
-        if dependents.iter().any(|dependent| blocks(dependent, key)) {
-            for dependent in dependents {
-                cases.extend(deserted(graph, informers, dependent, &mut asked).await?);
-            }
-        } else {
-            cases.push(Case::Unblocked(object));
-        }
-    } else {
-        cases.extend(deserted(graph, informers, object, &mut asked).await?);
-    }
+    let cases = match key.strip_prefix(DEPENDENTS_OF) {
+        Some(uid) => all_deserted(graph, informers, graph.dependents(uid)).await?,
+        None => match graph.find(key) {
+            Some(object) => cases_of(graph, informers, object).await?,
+            None => Vec::new(),
+        },
+    };
     Ok(Some(View(cases)).filter(|view| !view.0.is_empty()))
+}
+
+async fn cases_of(graph: &Graph, informers: &Informers, object: Node) -> Result<Vec<Case>> {
+    if object.is_deleting() && object.has_finalizer(ORPHAN) {
+        return Ok(vec![Case::Orphaning { dependents: graph.dependents(object.uid()), object }]);
+    }
+    if !object.waits_for_dependents() {
+        return all_deserted(graph, informers, vec![object]).await;
+    }
+    let dependents = graph.dependents(object.uid());
+    match dependents.iter().any(|dependent| blocks(dependent, object.uid())) {
+        true => all_deserted(graph, informers, dependents).await,
+        false => Ok(vec![Case::Unblocked(object)]),
+    }
+}
+
+/// One object whose owner is of an unknown kind must not keep the others.
+async fn all_deserted(graph: &Graph, informers: &Informers, objects: Vec<Node>) -> Result<Vec<Case>> {
+    let (mut asked, mut cases) = (Asked::new(), Vec::new());
+    for object in objects.into_iter().filter(|object| !object.is_deleting()) {
+        match deserted(graph, informers, object, &mut asked).await {
+            Err(Error::Pending(_)) => cases.push(Case::Unclear),
+            found => cases.extend(found?),
+        }
+    }
+    Ok(cases)
 }
 
 /// Whether a dependent keeps an owner from being deleted in foreground.
@@ -79,19 +96,19 @@ async fn deserted(
     informers: &Informers,
     object: Node,
     asked: &mut Asked,
-) -> Result<Option<Case>> {
-    if object.is_deleting() {
-        return Ok(None);
-    }
+) -> Result<Vec<Case>> {
     let mut owners = Vec::new();
     for owner in object.owners() {
         owners.push((owner.clone(), state_of(graph, informers, &object, owner, asked).await?));
     }
-    if owners.iter().all(|(_, state)| *state == Owner::Solid) {
-        return Ok(None);
+    let misplaced = owners.iter().filter(|(_, state)| matches!(state, Owner::Elsewhere | Owner::Nowhere));
+    let mut cases: Vec<_> =
+        misplaced.map(|(owner, _)| Case::Misplaced(object.clone(), owner.clone())).collect();
+    let states = || owners.iter().map(|(_, state)| *state);
+    if states().any(|state| state != Owner::Solid) && states().all(|state| state != Owner::Nowhere) {
+        cases.push(Case::Deserted { dependents: graph.dependents(object.uid()), object, owners });
     }
-    let dependents = graph.dependents(object.uid());
-    Ok(Some(Case::Deserted { object, dependents, owners }))
+    Ok(cases)
 }
 
 async fn state_of(
@@ -102,14 +119,18 @@ async fn state_of(
     asked: &mut Asked,
 ) -> Result<Owner> {
     let reachable = |node: &Node| node.namespace().is_empty() || node.namespace() == object.namespace();
-    if let Some(node) = graph.find(&owner.uid).filter(reachable) {
-        return Ok(if node.waits_for_dependents() { Owner::Waiting } else { Owner::Solid });
-    }
     let place = (object.namespace().to_owned(), owner.uid.clone());
     if let Some(known) = asked.get(&place) {
         return Ok(*known);
     }
-    let state = ask(graph, informers, object, owner).await?;
+    let state = match graph.find(&owner.uid) {
+        Some(node) if reachable(&node) && node.waits_for_dependents() => Owner::Waiting,
+        Some(node) if reachable(&node) => Owner::Solid,
+        known => match ask(graph, informers, object, owner).await? {
+            Owner::Dangling if known.is_some() => Owner::Elsewhere,
+            state => state,
+        },
+    };
     asked.insert(place, state);
     Ok(state)
 }
@@ -121,10 +142,7 @@ async fn ask(graph: &Graph, informers: &Informers, object: &Node, owner: &OwnerR
     };
     let client = informers.client();
     let api: Api<DynamicObject> = match (resource.namespaced, object.namespace()) {
-        (true, "") => {
-            tracing::debug!(owner = owner.name, "a cluster-scoped object cannot have a namespaced owner");
-            return Ok(Owner::Solid);
-        }
+        (true, "") => return Ok(Owner::Nowhere),
         (true, namespace) => Api::namespaced_with(client, namespace, &resource.resource),
         (false, _) => Api::all_with(client, &resource.resource),
     };

@@ -18,7 +18,7 @@ mod tests;
 use crate::metrics::Tally;
 use crate::runner::{Change, Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
 use crate::scales::{NoScale, Scales};
-use crate::{Clock, Config, Result};
+use crate::{Clock, Config, Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use k8s_openapi::api::core::v1::Pod;
@@ -224,6 +224,13 @@ impl Reconcile for HorizontalPodAutoscalerController {
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
         plan::plan(view, now)
+    }
+
+    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+        match outcome {
+            Ok(()) | Err(Error::Conflict(_)) => Plan::nothing(),
+            Err(error) => plan::failed(view, error, now),
+        }
     }
 
     fn count(&self, view: &View, look: &Look<'_>) -> Vec<Tally> {

@@ -64,6 +64,24 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     Plan::of(actions).again_after(PERIOD)
 }
 
+/// What is told when these steps have failed.
+pub(super) fn failed(view: &View, error: &crate::Error, now: Timestamp) -> Plan {
+    let scaler = view.scaler.as_ref();
+    let wanted = plan(view, now).actions.into_iter().find_map(|action| match action {
+        Action::Event(note) if note.reason == "SuccessfulRescale" => Some(note.message),
+        _ => None,
+    });
+    let Some(wanted) = wanted else {
+        return Plan::of(vec![Note::warning(scaler, "FailedUpdateStatus", error.to_string()).into()]);
+    };
+    let mut draft = Draft { status: scaler.status.clone().unwrap_or_default(), now };
+    let message = format!("the HPA controller was unable to update the target scale: {error}");
+    draft.set("AbleToScale", false, "FailedUpdateScale", message);
+    let note = Note::warning(scaler, "FailedRescale", format!("{wanted}; error: {error}"));
+    let updated = HorizontalPodAutoscaler { status: Some(draft.status), ..scaler.clone() };
+    Plan::of(vec![note.into(), Action::UpdateStatus(updated.into())])
+}
+
 fn follow(
     view: &View,
     spec: &HorizontalPodAutoscalerSpec,

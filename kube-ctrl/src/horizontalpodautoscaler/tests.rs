@@ -236,3 +236,25 @@ fn the_status_tells_what_was_done() {
         ("False", Some("FailedGetScale"))
     );
 }
+
+#[test]
+fn a_size_that_is_refused_is_told() {
+    let scaler = Arc::new(HorizontalPodAutoscaler {
+        spec: Some(spec(json!({"minReplicas": 2}))),
+        ..Default::default()
+    });
+    let view = View {
+        scaler,
+        target: Ok(target(1)),
+        proposals: Vec::new(),
+        took: Vec::new(),
+        memory: Memory::default(),
+    };
+    let told = plan::failed(&view, &crate::Error::Pending("no".into()), now());
+    let [Action::Event(note), Action::UpdateStatus(status)] = &told.actions[..] else { panic!("{told:?}") };
+    assert_eq!(
+        note.message,
+        "New size: 2; reason: Current number of replicas below Spec.MinReplicas; error: no"
+    );
+    assert!(format!("{status:?}").contains("FailedUpdateScale"));
+}

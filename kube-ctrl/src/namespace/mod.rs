@@ -13,6 +13,9 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::{Api, DynamicObject, ListParams};
 use std::sync::Arc;
 
+/// How many objects of a resource are looked at to see whether its deletion has begun.
+const GLANCE: u32 = 16;
+
 /// The controller `namespace-controller`: deletes all content of a terminating namespace, pods before everything
 /// else, and then lets the namespace go by removing the finalizer `kubernetes`.
 #[derive(Debug)]
@@ -35,6 +38,8 @@ pub struct View {
 struct Content {
     resource: Discovered,
     items: Vec<Item>,
+    /// How many more there are, as far as the server says: all go with one call, so that nobody needs their names.
+    unlisted: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -54,8 +59,8 @@ impl NamespaceController {
     async fn content(&self, namespace: &str, resource: Discovered) -> Result<Content> {
         let api: Api<DynamicObject> =
             Api::namespaced_with(self.informers.client(), namespace, &resource.resource);
-        let mut items = Vec::new();
-        let mut params = ListParams::default().limit(500);
+        let (mut items, mut unlisted) = (Vec::new(), 0);
+        let mut params = ListParams::default().limit(GLANCE);
         loop {
             let page = match api.list_metadata(&params).await.map_err(Error::from) {
                 Ok(page) => page,
@@ -70,11 +75,19 @@ impl NamespaceController {
                 deleting: object.metadata.deletion_timestamp.is_some(),
             }));
             match page.metadata.continue_.filter(|token| !token.is_empty()) {
+                Some(_)
+                    if resource.supports(&["deletecollection"])
+                        && items.iter().all(|item| !item.deleting) =>
+                {
+                    unlisted =
+                        page.metadata.remaining_item_count.and_then(|more| more.try_into().ok()).unwrap_or(0);
+                    break;
+                }
                 Some(token) => params = ListParams::default().limit(500).continue_token(&token),
                 None => break,
             }
         }
-        Ok(Content { resource, items })
+        Ok(Content { resource, items, unlisted })
     }
 }
 

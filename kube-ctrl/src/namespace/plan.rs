@@ -109,7 +109,11 @@ fn content_failure(view: &View, outcome: &Result<()>) -> Option<Found> {
 
 fn remaining(view: &View) -> Option<Found> {
     let count = |content: &Content| {
-        format!("{} has {} resource instances", content.resource.group_resource(), content.items.len())
+        format!(
+            "{} has {} resource instances",
+            content.resource.group_resource(),
+            content.items.len() + content.unlisted
+        )
     };
     let mut counts: Vec<String> = view.contents.iter().map(count).collect();
     counts.sort();

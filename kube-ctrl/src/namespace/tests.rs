@@ -30,7 +30,7 @@ fn content(kind: &str, plural: &str, collection: bool, items: &[(&str, bool, &[&
     let verbs =
         if collection { vec!["delete".into(), "deletecollection".into()] } else { vec!["delete".into()] };
     let resource = Discovered { resource, namespaced: true, verbs };
-    Content { resource, items: items.iter().map(item).collect() }
+    Content { resource, items: items.iter().map(item).collect(), unlisted: 0 }
 }
 
 fn view(finalizers: Value, contents: Vec<Content>) -> View {

@@ -1,4 +1,4 @@
-//! Gives every node a pod network of its own.
+//! Gives every node a pod network of its own, or one of each family.
 
 mod pool;
 #[cfg(test)]
@@ -6,12 +6,13 @@ mod tests;
 
 pub use pool::Pool;
 
-use crate::Result;
 use crate::metrics::{Metrics, Tally};
 use crate::runner::{
     Action, Change, Informer, Informers, Key, Look, Note, Patch, Plan, Reconcile, Severity, Target, Wiring,
     reference,
 };
+use crate::{Config, Result};
+use ipnet::IpNet;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeSpec};
 use serde_json::json;
@@ -29,7 +30,9 @@ const RETRY: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct NodeIpamController {
     nodes: Informer<Node>,
-    pool: Pool,
+    pools: Vec<Pool>,
+    /// What no node gets a part of.
+    reserved: Vec<IpNet>,
     metrics: Metrics,
 }
 
@@ -37,52 +40,46 @@ pub struct NodeIpamController {
 #[derive(Debug)]
 pub struct View {
     node: Arc<Node>,
-    taken: BTreeSet<String>,
+    taken: BTreeSet<IpNet>,
 }
 
 impl NodeIpamController {
     /// A controller that hands out networks of a pool.
     pub fn new(informers: &Arc<Informers>, pool: Pool) -> Self {
-        Self { nodes: informers.get(), pool, metrics: Metrics::default() }
+        Self { nodes: informers.get(), pools: vec![pool], reserved: Vec::new(), metrics: Metrics::default() }
     }
 
-    /// Counts the networks that nodes get and leave.
-    #[must_use]
-    pub(crate) fn counting(self, metrics: Metrics) -> Self {
-        Self { metrics, ..self }
+    /// One for a pool of each family that spares the ranges of services, and counts the networks that nodes get and leave.
+    pub(crate) fn over(informers: &Informers, pools: Vec<Pool>, config: &Config, metrics: Metrics) -> Self {
+        Self { nodes: informers.get(), pools, reserved: config.service_cidrs.clone(), metrics }
     }
 
-    fn tally(&self, metric: &'static str, amount: f64) -> Tally {
-        Tally::of(metric, [("clusterCIDR", &self.pool.to_string())], amount)
-    }
-
-    /// All networks that nodes have.
-    fn taken(&self) -> BTreeSet<String> {
+    /// All networks that nodes and services have.
+    fn taken(&self) -> BTreeSet<IpNet> {
         let known = self.nodes.list();
         let known = known.iter().flat_map(|node| networks(node.spec.as_ref()));
         // A node that makes no sense elsewhere keeps its network.
         let odd = self.nodes.unreadable();
         let odd = odd.iter().flat_map(|node| networks(Some(&node.part("spec"))));
-        known.chain(odd).collect()
+        known.chain(odd).chain(self.reserved.clone()).collect()
     }
 }
 
-/// What a node has got, and what it leaves.
-fn moves(change: &Change<Node>) -> [usize; 2] {
-    let [old, new] = [&change.old, &change.new].map(|node| -> BTreeSet<String> {
-        node.iter().flat_map(|node| networks(node.spec.as_ref())).collect()
-    });
-    [new.difference(&old).count(), old.difference(&new).count()]
+fn tally(pool: &Pool, metric: &'static str, amount: f64) -> Tally {
+    Tally::of(metric, [("clusterCIDR", &pool.to_string())], amount)
 }
 
-fn networks(spec: Option<&NodeSpec>) -> Vec<String> {
+/// What a node has got, and what it leaves.
+fn moves(change: &Change<Node>) -> [BTreeSet<IpNet>; 2] {
+    let [old, new] = [&change.old, &change.new].map(|node| -> BTreeSet<IpNet> {
+        node.iter().flat_map(|node| networks(node.spec.as_ref())).collect()
+    });
+    [&new - &old, &old - &new]
+}
+
+fn networks(spec: Option<&NodeSpec>) -> Vec<IpNet> {
     let Some(spec) = spec else { return Vec::new() };
-    spec.pod_cidr
-        .iter()
-        .chain(spec.pod_cidrs.iter().flatten())
-        .filter(|cidr| !cidr.is_empty())
-        .cloned()
-        .collect()
+    spec.pod_cidr.iter().chain(spec.pod_cidrs.iter().flatten()).filter_map(|cidr| cidr.parse().ok()).collect()
 }
 
 impl Reconcile for NodeIpamController {
@@ -97,14 +94,17 @@ impl Reconcile for NodeIpamController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let (metrics, pool) = (self.metrics.clone(), self.pool.to_string());
-        let count = move |metric, amount: usize| {
-            metrics.add(Tally::of(metric, [("clusterCIDR", &pool)], amount as f64));
-        };
+        let (metrics, pools) = (self.metrics.clone(), self.pools.clone());
         wiring.primary::<Node>().on_change(move |change| {
-            let [got, left] = moves(change);
-            count("node_ipam_controller_cidrset_cidrs_allocations", got);
-            count("node_ipam_controller_cidrset_cidrs_releases", left);
+            let names = [
+                "node_ipam_controller_cidrset_cidrs_allocations",
+                "node_ipam_controller_cidrset_cidrs_releases",
+            ];
+            for (metric, moved) in names.into_iter().zip(moves(change)) {
+                pools
+                    .iter()
+                    .for_each(|pool| metrics.add(tally(pool, metric, pool.used(&moved).len() as f64)));
+            }
         });
     }
 
@@ -118,9 +118,11 @@ impl Reconcile for NodeIpamController {
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
         let node = view.node.as_ref();
-        match self.pool.first_free(&view.taken) {
-            Some((_, cidr)) => {
-                let body = json!({"spec": {"podCIDR": cidr, "podCIDRs": [cidr]}});
+        let free = self.pools.iter().map(|pool| Some(pool.first_free(&view.taken)?.1.to_string()));
+        // Both or none: they cannot be changed later.
+        match free.collect::<Option<Vec<_>>>() {
+            Some(cidrs) => {
+                let body = json!({"spec": {"podCIDR": cidrs.first(), "podCIDRs": cidrs}});
                 Plan::of(vec![Action::from(Patch { target: Target::of(node), subresource: None, body })])
             }
             None => {
@@ -137,19 +139,22 @@ impl Reconcile for NodeIpamController {
     }
 
     fn count(&self, view: &View, look: &Look<'_>) -> Vec<Tally> {
-        let found = self.pool.first_free(&view.taken).filter(|_| look.outcome.is_ok());
-        let tries = found.map(|(tries, _)| {
-            self.tally("node_ipam_controller_cidrset_allocation_tries_per_request", tries.into())
-        });
-        tries.into_iter().collect()
+        let tries = |pool: &Pool| {
+            let (tries, _) = pool.first_free(&view.taken).filter(|_| look.outcome.is_ok())?;
+            Some(tally(pool, "node_ipam_controller_cidrset_allocation_tries_per_request", tries.into()))
+        };
+        self.pools.iter().filter_map(tries).collect()
     }
 
     fn measure(&self) -> Vec<Tally> {
-        let (taken, size) = (self.taken(), f64::from(self.pool.size()));
-        let taken = taken.iter().filter(|network| self.pool.has(network)).count() as f64;
-        vec![
-            self.tally("node_ipam_controller_cirdset_max_cidrs", size),
-            self.tally("node_ipam_controller_cidrset_usage_cidrs", taken / size),
-        ]
+        let taken = self.taken();
+        let levels = |pool: &Pool| {
+            let (used, size) = (pool.used(&taken).len() as f64, f64::from(pool.size()));
+            [
+                tally(pool, "node_ipam_controller_cirdset_max_cidrs", size),
+                tally(pool, "node_ipam_controller_cidrset_usage_cidrs", used / size),
+            ]
+        };
+        self.pools.iter().flat_map(levels).collect()
     }
 }

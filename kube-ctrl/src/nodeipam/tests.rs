@@ -1,34 +1,46 @@
-use super::Pool;
-use std::collections::BTreeSet;
+use super::{NodeIpamController, Pool, View};
+use crate::runner::{Action, Informers, Reconcile};
+use crate::{Config, Metrics};
+use serde_json::json;
 
-#[test]
-fn the_lowest_free_network_is_handed_out() {
-    let pool = Pool::parse("10.244.7.9/16", 24).unwrap();
-    let mut taken = BTreeSet::new();
-    for expected in ["10.244.0.0/24", "10.244.1.0/24", "10.244.2.0/24"] {
-        assert_eq!(pool.first_free(&taken), Some((taken.len() as u32, expected.to_owned())));
-        taken.insert(expected.to_owned());
+/// What a node gets where others have some networks, and services 10.96.0.0/23.
+#[track_caller]
+fn check(cidr: &str, others: &[&str], expected: &[&str]) {
+    let service_cidrs = vec!["10.96.0.0/23".parse().unwrap()];
+    let config = Config { cluster_cidr: cidr.into(), service_cidrs, ..Config::default() };
+    let ipam = NodeIpamController::over(
+        &Informers::silent(),
+        Pool::all(&config).unwrap(),
+        &config,
+        Metrics::default(),
+    );
+    ipam.nodes.apply(serde_json::from_value(json!({"spec": {"podCIDRs": others}})).unwrap());
+    let view = View { node: Default::default(), taken: ipam.taken() };
+    match &ipam.plan(&view, jiff::Timestamp::MIN).actions[..] {
+        [Action::Patch(patch)] => {
+            assert_eq!(patch.body["spec"], json!({"podCIDR": expected[0], "podCIDRs": expected}))
+        }
+        [Action::Event(note)] => assert_eq!((note.reason, expected.len()), ("CIDRNotAvailable", 0)),
+        other => panic!("{other:?}"),
     }
-    taken.remove("10.244.1.0/24");
-    assert_eq!(pool.first_free(&taken), Some((1, "10.244.1.0/24".to_owned())));
-    assert_eq!((pool.to_string(), pool.size()), ("10.244.0.0/16".to_owned(), 256));
-    let has =
-        ["10.244.255.0/24", "10.245.0.0/24", "10.244.0.0/25", "fd00::/64"].map(|network| pool.has(network));
-    assert_eq!(has, [true, false, false, false]);
 }
 
-#[test]
-fn an_exhausted_pool_has_nothing() {
-    let pool = Pool::parse("10.0.0.0/24", 25).unwrap();
-    let taken = BTreeSet::from(["10.0.0.0/25".to_owned(), "10.0.0.128/25".to_owned()]);
-    assert_eq!(pool.first_free(&taken), None);
+#[tokio::test]
+async fn the_lowest_networks_that_overlap_nothing_are_handed_out() {
+    check("10.244.7.9/16", &[], &["10.244.0.0/24"]);
+    check("10.244.0.0/16", &["10.244.0.0/24", "10.244.2.0/24", "fd00::/64"], &["10.244.1.0/24"]);
+    check("10.244.0.0/16", &["10.244.0.0/23", "10.244.2.128/25"], &["10.244.3.0/24"]);
+    check("10.244.0.0/16", &["0.0.0.0/0"], &[]);
+    check("10.96.0.0/16", &[], &["10.96.2.0/24"]);
+    check("fd00::/48,10.0.0.0/16", &["fd00:0::/64"], &["fd00:0:0:1::/64", "10.0.0.0/24"]);
+    check("10.0.0.0/16, fd00::/64", &["fd00::/64"], &[]);
 }
 
 #[test]
 fn broken_networks_are_refused() {
-    for (cidr, part) in
-        [("10.0.0.0", 24), ("10.0.0.0/33", 24), ("10.0.0.0/16", 8), ("fd00::/48", 64), ("10.0.0.0/8", 28)]
+    for cidr in
+        ["", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/25", "10.0.0.0/7", "fd00::/32", "10.0.0.0/16,10.1.0.0/16"]
     {
-        assert!(Pool::parse(cidr, part).is_err(), "{cidr} {part}");
+        assert!(Config { cluster_cidr: cidr.into(), ..Config::default() }.validate().is_err(), "{cidr}");
     }
 }

@@ -118,9 +118,11 @@ impl Reconcile for NodeLifecycleController {
         };
         let now = self.clock.now();
         let (probe, first) = self.probe(&node, &key.name, now);
-        let all = self.nodes.list();
+        // A node that is well shows by itself that not all are down, and has no pods to be marked.
+        let is_well = health::is_ready(&node) && pace::counts(&node);
+        let all = if is_well { vec![node.clone()] } else { self.nodes.list() };
         let eviction = self.pace.lock().allow(&node, &all, now);
-        let pods = self.pods.by_index(BY_NODE, &key.name);
+        let pods = if is_well { Vec::new() } else { self.pods.by_index(BY_NODE, &key.name) };
         Ok(Some(View { node, probe, grace: self.grace, pods, eviction, first }))
     }
 

@@ -53,13 +53,21 @@ pub(super) struct Pace {
     next: HashMap<[String; 2], Timestamp>,
 }
 
-/// Zones of one name in two regions are two.
+/// Whether a node says anything about how its zone is.
+pub(super) fn counts(node: &Node) -> bool {
+    node.metadata
+        .labels
+        .as_ref()
+        .is_none_or(|labels| !labels.contains_key("node.kubernetes.io/exclude-disruption"))
+}
+
 /// The region and zone of a node in one word, as upstream has it; empty if it has neither.
 pub(crate) fn zone_key(node: &Node) -> String {
     let [region, zone] = zone(node);
     if region.is_empty() && zone.is_empty() { String::new() } else { format!("{region}:\0:{zone}") }
 }
 
+/// Zones of one name in two regions are two.
 fn zone(node: &Node) -> [&str; 2] {
     let label = |name| node.metadata.labels.as_ref()?.get(name).map(String::as_str);
     [REGION, ZONE].map(|name| label(name).unwrap_or_default())
@@ -72,14 +80,15 @@ impl Pace {
 
     /// Whether this node may be drained now; counts as doing so if it needs it.
     pub(super) fn allow(&mut self, node: &Node, all: &[Arc<Node>], now: Timestamp) -> Eviction {
-        if !all.iter().any(|node| health::is_ready(node)) {
+        let all = || all.iter().filter(|node| counts(node));
+        if all().next().is_some() && !all().any(|node| health::is_ready(node)) {
             return Eviction::Off;
         }
         if taints::is_evicting(node) {
             return Eviction::Allowed;
         }
         let (mut size, mut failing) = (0_u32, 0_u32);
-        for other in all.iter().filter(|other| zone(other) == zone(node)) {
+        for other in all().filter(|other| zone(other) == zone(node)) {
             size += 1;
             failing += u32::from(!health::is_ready(other));
         }

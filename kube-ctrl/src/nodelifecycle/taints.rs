@@ -28,10 +28,9 @@ pub(super) fn evicting(node: &Node) -> Option<&'static str> {
     }
 }
 
-/// Whether the node already drives its pods away as it should.
+/// Whether the node already drives its pods away if it should. The one taint takes the place of the other without waiting for its turn.
 pub(super) fn is_evicting(node: &Node) -> bool {
-    let has = |key: &str| taints(node).iter().any(|taint| taint.key == key && taint.effect == "NoExecute");
-    evicting(node).is_none_or(has)
+    evicting(node).is_none() || taints(node).iter().any(|taint| taint.effect == "NoExecute" && is_ours(taint))
 }
 
 pub(crate) fn taints(node: &Node) -> &[Taint] {

@@ -126,3 +126,23 @@ fn zones_have_a_pace_of_their_own() {
     let mut never = Pace::new(EvictionRates { usual: 0.0, ..EvictionRates::default() });
     assert_eq!(never.allow(&west, &all, at("00:00:00")), Eviction::Later);
 }
+
+#[test]
+fn excluded_nodes_do_not_count_and_a_tainted_one_waits_for_nobody() {
+    let node = |ready: &str, mut node: Value| -> Arc<Node> {
+        node["status"] = json!({"conditions": [{"type": "Ready", "status": ready}]});
+        Arc::new(serde_json::from_value(node).unwrap())
+    };
+    let excluded =
+        node("True", json!({"metadata": {"labels": {"node.kubernetes.io/exclude-disruption": ""}}}));
+    let down = node(
+        "Unknown",
+        json!({"spec": {"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoExecute"}]}}),
+    );
+    let mut pace = Pace::new(EvictionRates { usual: 0.0, ..EvictionRates::default() });
+    assert_eq!(pace.allow(&down, &[excluded, down.clone()], at("00:00:00")), Eviction::Off);
+    assert_eq!(
+        pace.allow(&down, &[node("True", json!({})), down.clone()], at("00:00:00")),
+        Eviction::Allowed
+    );
+}

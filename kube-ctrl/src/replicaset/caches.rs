@@ -35,7 +35,10 @@ impl<S: Replicating> Caches<S> {
         let Some(set) = self.sets.get(key).filter(|set| set.wanted().is_some()) else { return Ok(None) };
         let claim =
             Claim::of(&self.informers, set.as_ref(), &self.pods, |pod| !pods::is_terminal(pod)).await?;
-        let crowd = self.crowd(&set);
+        // Nobody else has to choose among pods.
+        let has_too_many =
+            set.wanted().is_some_and(|wanted| claim.owned.len() + claim.adopt.len() > wanted.replicas);
+        let crowd = if has_too_many { self.crowd(&set) } else { HashMap::new() };
         let unreadable = self.unreadable(set.meta().uid.as_deref().unwrap_or_default());
         Ok(Some(View { set, claim, unreadable, crowd }))
     }

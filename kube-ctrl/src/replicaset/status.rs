@@ -27,7 +27,8 @@ pub(crate) fn report<S: Replicating>(view: &View<S>, outcome: &Result<()>, now: 
     if updated != *set {
         report.actions.push(Action::UpdateStatus(updated.into()));
     }
-    report.again_at(pods::next_available(&active, wanted.min_ready_seconds, now), now)
+    let waiting: &[_] = if wanted.min_ready_seconds > 0 { &active } else { &[] };
+    report.again_at(pods::next_available(waiting, wanted.min_ready_seconds, now), now)
 }
 
 fn status<S: Replicating>(
@@ -37,9 +38,6 @@ fn status<S: Replicating>(
     outcome: &Result<()>,
     now: Timestamp,
 ) -> ReplicaSetStatus {
-    let count = |fits: &dyn Fn(&Pod) -> bool| {
-        i32::try_from(active.iter().filter(|pod| fits(pod)).count()).unwrap_or(i32::MAX)
-    };
     let template = wanted.template.and_then(|template| template.metadata.as_ref()?.labels.clone());
     let labelled = |pod: &Pod| {
         let labels = pod.metadata.labels.as_ref();
@@ -50,12 +48,17 @@ fn status<S: Replicating>(
     };
     let min_ready = wanted.min_ready_seconds;
     let some = |count: i32| Some(count).filter(|count| *count > 0);
-    let terminating = view.claim.members().iter().filter(|pod| pods::is_terminating(pod)).count();
+    // One pass: thousands of pods are more than a processor's cache holds.
+    let [replicas, labelled, ready, available] = active.iter().fold([0; 4], |counts, pod| {
+        let is = [true, labelled(pod), pods::is_ready(pod), pods::is_available(pod, min_ready, now)];
+        std::array::from_fn(|at| counts[at] + i32::from(is[at]))
+    });
+    let terminating = view.claim.owned.iter().filter(|pod| pods::is_terminating(pod)).count();
     ReplicaSetStatus {
-        replicas: count(&|_| true),
-        fully_labeled_replicas: some(count(&labelled)),
-        ready_replicas: some(count(&pods::is_ready)),
-        available_replicas: some(count(&|pod| pods::is_available(pod, min_ready, now))),
+        replicas,
+        fully_labeled_replicas: some(labelled),
+        ready_replicas: some(ready),
+        available_replicas: some(available),
         observed_generation: view.set.meta().generation,
         terminating_replicas: Some(i32::try_from(terminating).unwrap_or(i32::MAX)),
         conditions: conditions(view, wanted, active.len(), outcome, now),

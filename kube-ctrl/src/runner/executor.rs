@@ -1,16 +1,19 @@
 //! Carries out actions through the API, and shows the answers to the informers at once.
 
-use super::{Action, Announce, Delete, Informers, Key, Note, Object, Patch, Recorder, Severity, Target};
+use super::{
+    Action, Announce, Delete, Informers, Key, Note, Object, Patch, Recorder, Severity, Target, lean,
+};
 use crate::{Error, Result};
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource;
 use kube::api::{
-    DeleteParams, DynamicObject, GetParams, ListParams, ObjectMeta, PartialObjectMeta, PatchParams,
-    PostParams, Preconditions, Request,
+    DeleteParams, DynamicObject, GetParams, ListParams, PartialObjectMeta, PatchParams, PostParams,
+    Preconditions, Request,
 };
-use kube_ctrl_informer::Text;
+use kube::core::Status;
+use kube_ctrl_informer::Head;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -82,8 +85,7 @@ impl Executor {
 
     async fn together(&self, actions: Vec<Action>) -> Result<()> {
         let calls = stream::iter(actions).map(|action| self.act(action)).buffered(CALLS);
-        let results: Vec<Result<()>> = calls.collect().await;
-        results.into_iter().find(Result::is_err).unwrap_or(Ok(()))
+        calls.fold(Ok(()), |first, next| std::future::ready(first.and(next))).await
     }
 
     async fn slow_start(&self, mut actions: Vec<Action>) -> Result<()> {
@@ -102,17 +104,13 @@ impl Executor {
             // Nothing can be created in a namespace that goes away; telling so would only be noise.
             Err(Error::Terminating(_)) => {}
             Err(error) => self.announce(announce, Err(error)),
-            Ok(created) if announce.is_some() => {
-                let name = Some(object.target().key.name).filter(|name| !name.is_empty());
-                self.announce(announce, Ok(name.or_else(|| metadata(created)?.name).unwrap_or_default()));
-            }
-            Ok(_) => {}
+            Ok(created) => self.announce(announce, Ok(Head::of(created).name.into())),
         }
         outcome.map(|_| ())
     }
 
     /// Sends an object and shows the server's answer to those who watch the kind.
-    async fn write(&self, object: &Object, how: Write) -> Result<Text> {
+    async fn write(&self, object: &Object, how: Write) -> Result<String> {
         let (target, body, params) = (object.target(), object.json()?, PostParams::default());
         let (path, name) = (path(&target), &target.key.name);
         let request = match how {
@@ -121,7 +119,7 @@ impl Executor {
             Write::Subresource(part) => path.replace_subresource(part, name, &params, body),
         };
         let request = request.map_err(kube::Error::BuildRequest)?;
-        let answer: Text = self.informers.client().request(request).await?;
+        let answer = self.informers.client().request_text(request).await?;
         self.informers.absorb(&target, &answer);
         Ok(answer)
     }
@@ -173,7 +171,7 @@ impl Executor {
     }
 
     async fn change(&self, patch: &Patch, request: http::Request<Vec<u8>>) -> Result<()> {
-        match self.informers.client().request(request).await.map_err(Error::from) {
+        match self.informers.client().request_text(request).await.map_err(Error::from) {
             // What comes back of a size is the size alone.
             Ok(_) if patch.subresource == Some(SCALE) => {}
             Ok(changed) => self.informers.absorb(&patch.target, &changed),
@@ -201,8 +199,8 @@ impl Executor {
             ..DeleteParams::default()
         };
         let request = path(target).delete(&target.key.name, &params).map_err(kube::Error::BuildRequest)?;
-        match self.informers.client().request_status::<Text>(request).await.map_err(Error::from) {
-            Ok(answer) => self.informers.absorb_delete(target, answer.left().filter(lingers).as_ref()),
+        match self.informers.client().request_text(request).await.map_err(Error::from) {
+            Ok(answer) => self.informers.absorb_delete(target, lingers(&answer).then_some(&answer)),
             Err(error) if error.is_not_found() => self.informers.absorb_delete(target, None),
             Err(error) => return Err(error),
         }
@@ -212,8 +210,14 @@ impl Executor {
     async fn delete_collection(&self, target: &Target) -> Result<()> {
         let request = path(target).delete_collection(&DeleteParams::background(), &ListParams::default());
         let request = request.map_err(kube::Error::BuildRequest)?;
-        self.informers.client().request_text(request).await?;
-        Ok(())
+        let answer = self.informers.client().send(request.map(Into::into)).await?;
+        // What follows then is a list of all that was deleted.
+        if answer.status().is_success() {
+            return Ok(());
+        }
+        let (code, text) = (answer.status().as_u16(), answer.into_body().collect_bytes().await?);
+        let plain = |_| Status::failure(String::from_utf8_lossy(&text).trim(), "").with_code(code);
+        Err(kube::Error::Api(serde_json::from_slice(&text).unwrap_or_else(plain).boxed()).into())
     }
 
     fn announce(&self, announce: Option<Announce>, outcome: Result<String, &Error>) {
@@ -239,14 +243,10 @@ fn path(target: &Target) -> Request {
     Request::new(DynamicObject::url_path(resource, namespace))
 }
 
-fn metadata(object: &Text) -> Option<ObjectMeta> {
-    let object: PartialObjectMeta<DynamicObject> = serde_json::from_str(object.get()).ok()?;
-    Some(object.metadata)
-}
-
 /// Whether a deleted object stays for a while: for its grace period or until its finalizers are done.
-fn lingers(object: &Text) -> bool {
-    let Some(meta) = metadata(object) else { return false };
+fn lingers(answer: &str) -> bool {
+    let marked = answer.contains("deletionTimestamp").then(|| lean::ownership(answer));
+    let Some(Ok(PartialObjectMeta { metadata: meta, .. })) = marked else { return false };
     let graceful = meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0);
     let finalizers = meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
     meta.deletion_timestamp.is_some() && (graceful || finalizers)

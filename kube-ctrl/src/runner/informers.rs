@@ -7,10 +7,9 @@ use crate::discovery::Discovery;
 use futures::future::{BoxFuture, FutureExt};
 use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
 use kube::{Client, Resource};
-use kube_ctrl_informer::{ReadError, Source, Text, decode, decode_metadata};
+use kube_ctrl_informer::{ReadError, Source};
 use parking_lot::Mutex;
 use serde_json::Value;
-use serde_json::value::RawValue;
 use std::any::{Any, TypeId};
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -43,16 +42,16 @@ struct State {
 }
 
 /// How objects are read.
-fn reader<K: Kind>(whole: bool) -> fn(&RawValue) -> Result<K, ReadError> {
-    if whole { decode } else { lean::read }
+fn reader<K: Kind>(whole: bool) -> fn(&str) -> Result<K, ReadError> {
+    if whole { lean::whole } else { lean::read }
 }
 
 /// An informer without its type.
 trait Erased: Send + Sync {
-    fn kind(&self) -> String;
+    fn kind(&self) -> ApiResource;
     fn kind_id(&self) -> TypeId;
     fn follow(self: Arc<Self>, client: Client, seed: u64, whole: bool) -> BoxFuture<'static, ()>;
-    fn absorb(&self, object: &Text, whole: bool);
+    fn absorb(&self, object: &str, whole: bool);
     fn absorb_deleted(&self, target: &Target);
     fn is_synced(&self) -> bool;
     fn is_absent(&self) -> bool;
@@ -64,9 +63,8 @@ trait Erased: Send + Sync {
 }
 
 impl<K: Kind> Erased for Informer<K> {
-    fn kind(&self) -> String {
-        let group = K::group(&());
-        if group.is_empty() { K::kind(&()).into_owned() } else { format!("{}.{group}", K::kind(&())) }
+    fn kind(&self) -> ApiResource {
+        ApiResource::erase::<K>(&())
     }
 
     fn kind_id(&self) -> TypeId {
@@ -74,13 +72,11 @@ impl<K: Kind> Erased for Informer<K> {
     }
 
     fn follow(self: Arc<Self>, client: Client, seed: u64, whole: bool) -> BoxFuture<'static, ()> {
-        async move { Informer::follow(&self, Source::all::<K>(client, seed), reader(whole)).await }.boxed()
+        async move { self.follow_text(Source::all::<K>(client, seed), reader(whole)).await }.boxed()
     }
 
-    fn absorb(&self, object: &Text, whole: bool) {
-        if let Ok(object) = reader(whole)(object) {
-            Informer::absorb(self, object);
-        }
+    fn absorb(&self, object: &str, whole: bool) {
+        self.absorb_text(object, reader(whole));
     }
 
     fn absorb_deleted(&self, target: &Target) {
@@ -199,7 +195,7 @@ impl Informers {
         tasks: &TaskTracker,
         shutdown: &CancellationToken,
     ) {
-        self.follow_metadata(resource, informer, decode_metadata, (tasks, shutdown));
+        self.follow_metadata(resource, informer, lean::metadata, (tasks, shutdown));
     }
 
     /// The same of metadata that says no more than who an object is, who owns it and what holds it.
@@ -217,14 +213,14 @@ impl Informers {
         &self,
         resource: &ApiResource,
         informer: &Informer<PartialObjectMeta>,
-        read: fn(&RawValue) -> Result<PartialObjectMeta, ReadError>,
+        read: fn(&str) -> Result<PartialObjectMeta, ReadError>,
         (tasks, shutdown): (&TaskTracker, &CancellationToken),
     ) {
         let path = DynamicObject::url_path(resource, None);
         let source = Source::new(self.client(), path, self.next_seed()).metadata_only();
         let (informer, shutdown) = (informer.clone(), shutdown.clone());
         tasks.spawn(async move {
-            shutdown.run_until_cancelled(informer.follow(source, read)).await;
+            shutdown.run_until_cancelled(informer.follow_text(source, read)).await;
         });
     }
 
@@ -259,13 +255,13 @@ impl Informers {
     }
 
     /// Waits until every kind that was asked for here has been listed or is known to be missing; names those that are missing.
-    pub(crate) async fn missing(&self) -> Vec<String> {
+    pub(crate) async fn missing(&self) -> Vec<ApiResource> {
         let used = self.used();
         for informer in &used {
             informer.settled().await;
         }
         let mut missing: Vec<_> = used.iter().filter(|i| i.is_absent()).map(|i| i.kind()).collect();
-        missing.sort_unstable();
+        missing.sort_unstable_by(|a, b| a.kind.cmp(&b.kind));
         missing
     }
 
@@ -280,7 +276,7 @@ impl Informers {
     }
 
     /// Shows the server's answer to a write of ours to the informer of its kind, if there is one.
-    pub(crate) fn absorb(&self, target: &Target, object: &Text) {
+    pub(crate) fn absorb(&self, target: &Target, object: &str) {
         if let Some(informer) = self.erased(target) {
             let whole = self.shared.lock().holds_whole(informer.kind_id());
             informer.absorb(object, whole);
@@ -288,16 +284,18 @@ impl Informers {
     }
 
     /// Shows a deletion of ours to the informer of its kind; `left` is the object if it lingers.
-    pub(crate) fn absorb_delete(&self, target: &Target, left: Option<&Text>) {
+    pub(crate) fn absorb_delete(&self, target: &Target, left: Option<&str>) {
         match left {
             Some(object) => self.absorb(target, object),
             None => self.erased(target).iter().for_each(|informer| informer.absorb_deleted(target)),
         }
     }
 
-    /// An object as the cache of its kind has it.
+    /// An object as the cache of its kind has it, unless it lacks there what this user would miss.
     pub(crate) fn known(&self, target: &Target) -> Option<Value> {
-        self.erased(target)?.known(target)
+        let is_enough =
+            |cache: &Arc<dyn Erased>| !self.whole || self.shared.lock().holds_whole(cache.kind_id());
+        self.erased(target).filter(is_enough)?.known(target)
     }
 
     fn erased(&self, target: &Target) -> Option<Arc<dyn Erased>> {

@@ -61,8 +61,12 @@ impl Queue {
 
     /// Adds a key to be worked on as soon as possible.
     pub fn add(&self, key: Key) {
-        self.push(&mut self.state.lock(), key);
-        self.wake.notify_one();
+        let mut state = self.state.lock();
+        self.push(&mut state, key);
+        // A key that is worked on is nothing to wake anybody for.
+        if !state.ready.is_empty() {
+            self.wake.notify_one();
+        }
     }
 
     /// Adds a key after a delay. If it is already waiting for a later time, the earlier one wins.

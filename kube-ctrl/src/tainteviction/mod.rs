@@ -23,7 +23,7 @@ pub struct TaintEvictionController {
     pods: Informer<Pod>,
     clock: Clock,
     /// Since when a pod has been running out of toleration: taints set by hand carry no time.
-    since: Mutex<HashMap<Key, (String, Timestamp)>>,
+    since: Arc<Mutex<HashMap<Key, (String, Timestamp)>>>,
 }
 
 /// A pod on a tainted node.
@@ -39,7 +39,7 @@ impl TaintEvictionController {
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_NODE, pods::node_words);
-        Self { nodes: informers.get(), pods, clock: config.clock, since: Mutex::default() }
+        Self { nodes: informers.get(), pods, clock: config.clock, since: Arc::default() }
     }
 
     fn since(&self, key: &Key, pod: &Pod) -> Timestamp {
@@ -69,12 +69,17 @@ impl Reconcile for TaintEvictionController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.watch::<Pod>(|change| {
-            let moved = match (&change.old, &change.new) {
-                (Some(old), Some(new)) => old.spec != new.spec,
-                _ => true,
+        let (nodes, since) = (self.nodes.clone(), self.since.clone());
+        wiring.watch::<Pod>(move |change| {
+            let Some(pod) = change.latest() else { return Vec::new() };
+            let node = nodes.get(&Key::cluster(pods::node(pod)));
+            let is_at_risk = node.is_some_and(|node| !evicting(&node).is_empty())
+                || since.lock().contains_key(&Key::of(pod.as_ref()));
+            let is_same = |(old, new): (&Arc<Pod>, &Arc<Pod>)| {
+                old.metadata.uid == new.metadata.uid && old.spec == new.spec
             };
-            change.latest().filter(|_| moved).map(|pod| Key::of(pod.as_ref())).into_iter().collect()
+            let is_news = is_at_risk && !change.old.as_ref().zip(change.new.as_ref()).is_some_and(is_same);
+            is_news.then(|| Key::of(pod.as_ref())).into_iter().collect()
         });
         let pods = self.pods.clone();
         wiring.watch::<Node>(move |change| {

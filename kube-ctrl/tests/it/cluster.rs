@@ -3,6 +3,7 @@
 use super::accounts::Accounts;
 use super::fake::Fake;
 use super::identity;
+use super::outside::{OUTSIDE, Outside};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Event, Namespace, Node, Pod, ServiceAccount};
@@ -104,6 +105,8 @@ pub(crate) struct Cluster {
     pub(crate) clock: Clock,
     /// How many keys may wait in one controller's queue.
     pub(crate) queue_capacity: usize,
+    /// What the controllers work on that are named [`OUTSIDE`].
+    pub(crate) outside: Outside,
     accounts: Option<Accounts>,
     shutdown: CancellationToken,
 }
@@ -155,7 +158,14 @@ impl Cluster {
     /// A cluster in which no controller runs yet.
     pub(crate) fn idle(client: kube::Client, clock: Clock) -> Self {
         let queue_capacity = Config::default().queue_capacity;
-        Self { client, clock, queue_capacity, accounts: None, shutdown: CancellationToken::new() }
+        Self {
+            client,
+            clock,
+            queue_capacity,
+            outside: Outside::default(),
+            accounts: None,
+            shutdown: CancellationToken::new(),
+        }
     }
 
     /// A server without controllers.
@@ -172,7 +182,11 @@ impl Cluster {
         shutdown: CancellationToken,
     ) {
         let config = Config {
-            controllers: controllers.iter().map(|name| (*name).to_owned()).collect(),
+            controllers: controllers
+                .iter()
+                .filter(|name| **name != OUTSIDE)
+                .map(|name| (*name).to_owned())
+                .collect(),
             root_ca: "PEM".into(),
             clock: self.clock,
             queue_capacity: self.queue_capacity,
@@ -184,6 +198,9 @@ impl Cluster {
         }
         if controllers.contains(&"certificatesigningrequest-signing-controller") {
             manager = manager.signing(identity::authority());
+        }
+        if controllers.contains(&OUTSIDE) {
+            manager = self.outside.attach(manager);
         }
         let mut ready = manager.ready();
         tokio::spawn(manager.run(shutdown.clone()));

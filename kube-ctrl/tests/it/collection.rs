@@ -1,6 +1,6 @@
 //! The garbage collector over the fake API.
 
-use super::cluster::{Cluster, Server, on_both};
+use super::cluster::{Cluster, Server, from, on_both};
 use super::workloads::{is_rolled_out, web};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -87,4 +87,26 @@ async fn an_object_lives_as_long_as_one_owner_does(server: Server) {
         .await;
     maps.delete("second", &DeleteParams::default()).await.unwrap();
     cluster.until("the child is gone", || async { maps.get_opt("child").await.unwrap().is_none() }).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn odd_owners_are_named_and_keep_nobody_else() {
+    let cluster = Cluster::start(Server::Real, &["garbage-collector-controller"]).await;
+    let public = kube::Api::<ConfigMap>::namespaced(cluster.client.clone(), "kube-public");
+    let map = |name: &str, owners| json!({"metadata": {"name": name, "ownerReferences": owners}});
+    let far = public.create(&Default::default(), &from(map("far", json!([])))).await.unwrap();
+    let [far, near] = [far, cluster.create(map("near", json!([]))).await]
+        .map(|map| json!({"apiVersion": "v1", "kind": "ConfigMap", "name": map.metadata.name, "uid": map.metadata.uid}));
+    let unknown = json!({"apiVersion": "example.com/v1", "kind": "Widget", "name": "w", "uid": "w"});
+    super::trouble::rest().await;
+    for (name, owners) in [("a", json!([near, unknown])), ("b", json!([near])), ("c", json!([far]))] {
+        cluster.create::<ConfigMap>(map(name, owners)).await;
+    }
+    super::trouble::rest().await;
+    cluster.api::<ConfigMap>().delete("near", &DeleteParams::default()).await.unwrap();
+    cluster.until("one is left", || async { cluster.list::<ConfigMap>().await.len() == 1 }).await;
+    assert!(
+        cluster.events().await[0]
+            .starts_with("OwnerRefInvalidNamespace ownerRef [v1/ConfigMap, namespace: default, name: far,")
+    );
 }

@@ -257,3 +257,16 @@ async fn a_server_without_a_group_stops_only_those_who_need_it() {
     fake.reveal();
     cluster.until("slices", || async { !cluster.list::<EndpointSlice>().await.is_empty() }).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn endpoints_go_whose_service_went_while_nobody_looked() {
+    let mut left = named("left", true);
+    left["metadata"]["labels"] = json!({"endpoints.kubernetes.io/managed-by": "endpoint-controller"});
+    let stored =
+        [left, named("written", true)].map(|object| Stored { group: "core", plural: "endpoints", object });
+    let cluster = Cluster::start_over(Server::Fake, stored.into(), &["endpoints-controller"]).await;
+    super::trouble::rest().await;
+    let names: Vec<_> =
+        cluster.list::<Endpoints>().await.into_iter().filter_map(|known| known.metadata.name).collect();
+    assert_eq!(names, ["written"]);
+}

@@ -79,9 +79,20 @@ const WORKLOADS: &[&str] =
 
 #[test]
 fn every_controller_has_to_survive() {
-    let all =
-        [NAMESPACES, COLLECTION, SERVICES, NODES, VOLUMES, TOKENS, CERTIFICATES, RULES, SIZES, WORKLOADS]
-            .concat();
+    let all = [
+        NAMESPACES,
+        COLLECTION,
+        SERVICES,
+        NODES,
+        VOLUMES,
+        TOKENS,
+        CERTIFICATES,
+        RULES,
+        SIZES,
+        WORKLOADS,
+        super::migration::MIGRATOR,
+    ]
+    .concat();
     let missing: Vec<_> = kube_ctrl::controllers().into_iter().filter(|name| !all.contains(name)).collect();
     assert_eq!(missing, [""; 0]);
 }

@@ -23,6 +23,8 @@ const STORMS: u64 = 6;
 enum Trouble {
     /// They end at one of their writes, before or after the server gets it, and others take their place.
     End { write: usize, after: bool },
+    /// One of their writes does not reach the server, and they go on with all that they remember.
+    Loss { write: usize },
     /// What they watch reaches them late, more than once, or not until they ask again, as chance has it.
     Storm { seed: u64 },
     /// Their queues have room for one key each.
@@ -90,6 +92,9 @@ impl Line {
                 self.end.cancel();
                 std::future::pending().await
             }
+            Some(Trouble::Loss { write }) if at == Some(write) => {
+                Err(kube::Error::Service("no connection".into()))
+            }
             Some(Trouble::Storm { seed })
                 if request.uri().query().is_some_and(|query| query.contains("watch=")) =>
             {
@@ -140,7 +145,7 @@ async fn run(
     (told.unwrap_or_else(|_| panic!("it never settled: {trouble:?}")), writes.load(Ordering::Relaxed))
 }
 
-/// Ends the controllers before and after each write of a scenario, lets them see the cluster through a few storms, and makes their queues
+/// Ends the controllers before and after each write of a scenario, loses each, lets them see the cluster through a few storms, and makes their queues
 /// narrow; it must make no difference.
 #[expect(clippy::print_stdout, reason = "how much was tried is worth knowing")]
 pub(crate) async fn survive(server: Server, controllers: &'static [&'static str], scenario: Scenario) {
@@ -149,11 +154,11 @@ pub(crate) async fn survive(server: Server, controllers: &'static [&'static str]
     let storms = if matches!(server, Server::Real) { STORMS / 2 } else { STORMS };
     let ends = (0..writes).flat_map(|write| [false, true].map(|after| Trouble::End { write, after }));
     let others = (1..=storms).map(|seed| Trouble::Storm { seed }).chain([Trouble::Narrow]);
-    for trouble in ends.chain(others) {
+    for trouble in ends.chain((0..writes).map(|write| Trouble::Loss { write })).chain(others) {
         let (told, _) = run(server, controllers, scenario, Some(trouble)).await;
         assert_eq!(told, expected, "{trouble:?}, {writes} writes");
     }
-    println!("{}: {} ends, {storms} storms", controllers.join(", "), 2 * writes);
+    println!("{}: {} ends, {writes} losses, {storms} storms", controllers.join(", "), 2 * writes);
 }
 
 /// Lets what is still under way come to an end.

@@ -184,4 +184,12 @@ impl Reconcile for ServiceController {
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
         steps(view)
     }
+
+    /// What the cloud has said and the service does not say yet has to be asked for again.
+    fn report(&self, view: &View, outcome: &Result<()>, _: Timestamp) -> Plan {
+        if let (View::Balanced { service, answer: Ok(_), .. }, Err(_)) = (view, outcome) {
+            self.memory.lock().remove(&Key::of(service.as_ref()));
+        }
+        Plan::nothing()
+    }
 }

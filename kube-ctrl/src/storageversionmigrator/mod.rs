@@ -1,0 +1,119 @@
+//! Has every object of a resource written anew when a StorageVersionMigration (`storagemigration.k8s.io/v1beta1`) asks for it.
+//!
+//! Each gets a patch that changes nothing, upon which a server stores it in today's version and under today's key. The objects are listed
+//! page by page. After a restart the list begins again, and passes over what has been written since the migration began.
+
+mod migration;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
+use crate::{Error, Result};
+use jiff::Timestamp;
+use kube::api::{Api, ApiResource, DynamicObject, ListParams, ObjectList, PartialObjectMeta};
+use migration::Migration;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+const PAGE: u32 = 200;
+const VERBS: [&str; 3] = ["update", "patch", "list"];
+
+type Page = ObjectList<PartialObjectMeta>;
+
+/// The controller `storage-version-migrator-controller`.
+#[derive(Debug)]
+pub struct Migrator {
+    informers: Arc<Informers>,
+    migrations: Informer<Migration>,
+    /// The token of each migration's next page, by its uid.
+    places: Mutex<HashMap<Option<String>, String>>,
+}
+
+/// A migration that is not over, and what it has to do next.
+#[derive(Debug)]
+pub struct View {
+    migration: Arc<Migration>,
+    found: Found,
+}
+
+#[derive(Debug)]
+enum Found {
+    Nothing,
+    ReadOnly(ApiResource),
+    Objects(ApiResource, Box<Page>),
+}
+
+impl Migrator {
+    /// A controller over shared informers.
+    pub fn new(informers: &Arc<Informers>) -> Self {
+        Self { informers: informers.clone(), migrations: informers.get(), places: Mutex::default() }
+    }
+
+    async fn find(&self, migration: &Migration) -> Result<Found> {
+        let (all, wanted) = (self.informers.resources().await?, migration.group_resource());
+        let Some(found) = all.resources.iter().find(|found| found.group_resource() == wanted) else {
+            return Ok(Found::Nothing);
+        };
+        Ok(match found.supports(&VERBS) {
+            true => {
+                Found::Objects(found.resource.clone(), Box::new(self.page(migration, &found.resource).await?))
+            }
+            false => Found::ReadOnly(found.resource.clone()),
+        })
+    }
+
+    async fn page(&self, migration: &Migration, resource: &ApiResource) -> Result<Page> {
+        let continue_token = self.places.lock().get(&migration.metadata.uid).cloned();
+        let params = ListParams { continue_token, limit: Some(PAGE), ..ListParams::default() };
+        let objects: Api<DynamicObject> = Api::all_with(self.informers.client(), resource);
+        let page = objects.list_metadata(&params).await.map_err(Error::from);
+        // For a token that is too old a server may offer one that goes on in a newer list.
+        if let Err(Error::Rejected(status)) = &page {
+            self.go_on(migration, status.metadata.as_ref().and_then(|list| list.continue_.as_deref()));
+        }
+        page
+    }
+
+    fn go_on(&self, migration: &Migration, token: Option<&str>) {
+        let (uid, mut places) = (migration.metadata.uid.clone(), self.places.lock());
+        match token.filter(|token| !token.is_empty()) {
+            Some(token) => places.insert(uid, token.to_owned()),
+            None => places.remove(&uid),
+        };
+    }
+}
+
+impl Reconcile for Migrator {
+    type View = View;
+
+    fn name(&self) -> &'static str {
+        "storage-version-migrator-controller"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<Migration>();
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+        let mut open = self.migrations.list();
+        open.retain(|migration| !migration.is(plan::SUCCEEDED.0) && !migration.is(plan::FAILED.0));
+        self.places.lock().retain(|uid, _| open.iter().any(|migration| migration.metadata.uid == *uid));
+        let Some(migration) = open.into_iter().find(|known| Key::of(known.as_ref()) == *key) else {
+            return Ok(None);
+        };
+        Ok(Some(View { found: self.find(&migration).await?, migration }))
+    }
+
+    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+        plan::plan(view, now)
+    }
+
+    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+        if let (Some(page), Ok(())) = (plan::under_way(view), outcome) {
+            self.go_on(&view.migration, page.metadata.continue_.as_deref());
+        }
+        plan::report(view, outcome, now)
+    }
+}

@@ -1,0 +1,65 @@
+use super::plan::{plan, report};
+use super::{Found, Migration, View};
+use crate::runner::{Action, Plan};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::ApiResource;
+use kube::core::Status;
+use serde_json::{from_value, json};
+use std::sync::Arc;
+
+const BEGIN: Timestamp = Timestamp::UNIX_EPOCH;
+
+fn view(is_running: bool, found: Found) -> View {
+    let running = json!({"type": "Running", "status": "True", "lastTransitionTime": BEGIN});
+    let status =
+        if is_running { json!({"resourceVersion": "5", "conditions": [running]}) } else { json!({}) };
+    let migration = json!({"metadata": {"creationTimestamp": BEGIN}, "status": status});
+    View { migration: Arc::new(from_value(migration).unwrap()), found }
+}
+
+fn page(token: &str) -> Found {
+    let items = [("old", "5"), ("new", "6")]
+        .map(|(name, at)| json!({"metadata": {"name": name, "resourceVersion": at}}));
+    let page = json!({"metadata": {"resourceVersion": "7", "continue": token}, "items": items});
+    Found::Objects(ApiResource::erase::<Secret>(&()), from_value(page).unwrap())
+}
+
+fn words(actions: &[Action]) -> String {
+    let word = |action: &Action| match action {
+        Action::SlowStart(all) => words(all),
+        Action::Patch(patch) => patch.target.key.name.clone(),
+        Action::UpdateStatus(object) => {
+            let status = &object.get::<Migration>().unwrap().status;
+            let holding = status.conditions.iter().filter(|known| known.status == "True");
+            holding.fold(status.resource_version.clone(), |all, known| all + " " + &known.type_)
+        }
+        other => panic!("{other:?}"),
+    };
+    actions.iter().map(word).collect()
+}
+
+#[track_caller]
+fn check(plan: Plan, expected: &str) {
+    assert_eq!(words(&plan.actions) + plan.requeue.map_or("", |_| "again"), expected);
+}
+
+#[test]
+fn a_migration_takes_its_steps() {
+    check(plan(&view(false, Found::Nothing), BEGIN), "again");
+    check(plan(&view(false, Found::Nothing), Timestamp::constant(60, 0)), " Failed");
+    check(plan(&view(false, Found::ReadOnly(ApiResource::erase::<Secret>(&()))), BEGIN), " Failed");
+    check(plan(&view(false, page("")), BEGIN), "7 Running");
+    check(report(&view(false, page("")), &Ok(()), BEGIN), "");
+    check(plan(&view(true, page("")), BEGIN), "old");
+    check(report(&view(true, page("more")), &Ok(()), BEGIN), "again");
+    check(report(&view(true, page("")), &Ok(()), BEGIN), "5 Succeeded");
+}
+
+#[test]
+fn only_a_refusal_ends_it() {
+    for (code, expected) in [(422, "5 Failed"), (401, ""), (409, ""), (429, ""), (503, "")] {
+        let error = kube::Error::Api(Status::failure("no", "").with_code(code).boxed());
+        check(report(&view(true, page("")), &Err(error.into()), BEGIN), expected);
+    }
+}
