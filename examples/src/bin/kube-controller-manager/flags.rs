@@ -2,17 +2,20 @@
 
 use std::fs::read_to_string;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{ArgAction, Parser};
 use examples::accounts::Accounts;
 use examples::serving_flags::ServingFlags;
 use examples::{Failure, client, stock_flags};
-use kube::Client;
+use kube::config::{AuthInfo, Kubeconfig};
 use kube_ctrl::certificates::Authority;
-use kube_ctrl::nodelifecycle::EvictionRates;
 use kube_ctrl::{Config, ControllerManager};
+use tokio::runtime::Handle;
 
-use super::ignored;
+use super::election::Election;
+use super::settings::{Settings, duration};
+use super::{ignored, multiplex};
 
 /// Moves a cluster from what it is to what its objects say.
 #[derive(Parser)]
@@ -21,34 +24,14 @@ pub(crate) struct Flags {
     /// The kubeconfig to reach the API server with.
     #[arg(long, value_name = "FILE")]
     kubeconfig: PathBuf,
-    /// Work only while holding the lease kube-system/kube-controller-manager.
-    #[arg(long, default_value_t = true, action = ArgAction::Set)]
-    pub(crate) leader_elect: bool,
+    #[command(flatten)]
+    pub(crate) election: Election,
     /// Let each controller act as a service account of its own, which may do what its role says. Otherwise all act as the kubeconfig's user,
     /// who then needs the rights of all of them.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     use_service_account_credentials: bool,
-    /// The controllers to run; `*` is all of them, `-NAME` leaves one out.
-    #[arg(long, default_value = "*", value_delimiter = ',', value_name = "NAMES")]
-    controllers: Vec<String>,
-    /// Address range of pods; each node gets a part of it.
-    #[arg(long, default_value = "10.244.0.0/16", value_name = "CIDR")]
-    cluster_cidr: String,
-    /// Prefix length of a node's part.
-    #[arg(long, default_value_t = 24, value_name = "BITS")]
-    node_cidr_mask_size: u8,
-    /// How many failing nodes of a zone begin to drive their pods away in a second.
-    #[arg(long, default_value_t = EvictionRates::default().usual, value_name = "NODES")]
-    node_eviction_rate: f64,
-    /// The same while most of a large zone is down.
-    #[arg(long, default_value_t = EvictionRates::default().reduced, value_name = "NODES")]
-    secondary_node_eviction_rate: f64,
-    /// The share of failing nodes from which on most of a zone is down.
-    #[arg(long, default_value_t = EvictionRates::default().unhealthy, value_name = "SHARE")]
-    unhealthy_zone_threshold: f64,
-    /// Up to how many nodes a zone drives nothing away while most of it is down.
-    #[arg(long, default_value_t = EvictionRates::default().small, value_name = "NODES")]
-    large_cluster_size_threshold: usize,
+    #[command(flatten)]
+    settings: Settings,
     /// The authority that pods find in the config map kube-root-ca.crt.
     #[arg(long, value_name = "FILE")]
     root_ca_file: Option<PathBuf>,
@@ -58,6 +41,9 @@ pub(crate) struct Flags {
     /// Its private key.
     #[arg(long, requires = "cluster_signing_cert_file", value_name = "FILE")]
     cluster_signing_key_file: Option<PathBuf>,
+    /// The longest that such a certificate is good for.
+    #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
+    cluster_signing_duration: Duration,
     #[command(flatten)]
     pub(crate) serving: ServingFlags,
     /// How much to log: 2 and more for what happens, 4 and more for everything [default: warnings, or what RUST_LOG says].
@@ -79,26 +65,26 @@ impl Flags {
         stock_flags::level(self.v)
     }
 
-    pub(crate) async fn client(&self) -> Result<Client, Failure> {
-        client::from_kubeconfig(&self.kubeconfig).await
+    /// Where the API server is, and who we are there.
+    pub(crate) async fn cluster(&self) -> Result<kube::Config, Failure> {
+        client::config(Kubeconfig::read_from(&self.kubeconfig)?).await
     }
 
-    pub(crate) async fn manager(&self, client: Client) -> Result<ControllerManager, Failure> {
-        let mut rates = EvictionRates::default();
-        rates.usual = self.node_eviction_rate;
-        rates.reduced = self.secondary_node_eviction_rate;
-        rates.unhealthy = self.unhealthy_zone_threshold;
-        rates.small = self.large_cluster_size_threshold;
-        let config = Config {
-            controllers: self.controllers.clone(),
-            cluster_cidr: self.cluster_cidr.clone(),
-            node_cidr_mask: self.node_cidr_mask_size,
-            root_ca: self.root_ca_file.as_ref().map(read_to_string).transpose()?.unwrap_or_default(),
-            ..Config::default()
-        };
-        let mut manager = ControllerManager::new(client.clone(), config).evicting(rates);
+    /// The controllers, with clients whose tasks are in `runtime`.
+    pub(crate) fn manager(
+        &self,
+        cluster: &kube::Config,
+        runtime: &Handle,
+    ) -> Result<ControllerManager, Failure> {
+        let _within = runtime.enter();
+        let root_ca = self.root_ca_file.as_ref().map(read_to_string).transpose()?.unwrap_or_default();
+        let (client, config) =
+            (multiplex::client(cluster.clone())?, Config { root_ca, ..self.settings.config()? });
+        let mut manager = ControllerManager::new(client.clone(), config).evicting(self.settings.rates());
         if self.use_service_account_credentials {
-            let accounts = Accounts::new(client, client::anonymous(&self.kubeconfig).await?);
+            let mut anonymous = cluster.clone();
+            anonymous.auth_info = AuthInfo::default();
+            let accounts = Accounts::new(client, multiplex::client(anonymous)?);
             manager = manager.acting_as(move |name| accounts.client(name));
         }
         // kubeadm names no files where the authority is elsewhere.
@@ -106,7 +92,8 @@ impl Flags {
         if let Some((cert, key)) =
             named(&self.cluster_signing_cert_file).zip(named(&self.cluster_signing_key_file))
         {
-            manager = manager.signing(Authority::new(&read_to_string(cert)?, &read_to_string(key)?)?);
+            let authority = Authority::new(&read_to_string(cert)?, &read_to_string(key)?)?;
+            manager = manager.signing(authority.for_at_most(self.cluster_signing_duration));
         }
         Ok(manager)
     }
@@ -125,13 +112,25 @@ mod tests {
         --root-ca-file=/p/ca.crt --service-account-private-key-file=/p/sa.key --service-cluster-ip-range=10.96.0.0/12
         --use-service-account-credentials=true";
 
+    fn config(line: &str) -> Result<Config, Failure> {
+        let words = ["kube-controller-manager"].into_iter().chain(line.split_whitespace());
+        let matches = stock_flags::command::<Flags>(ignored::FLAGS).try_get_matches_from(words)?;
+        <Flags as clap::FromArgMatches>::from_arg_matches(&matches)?.settings.config()
+    }
+
     #[test]
     fn kubeadm_s_manifest_is_understood() {
-        use clap::FromArgMatches;
-        let words = ["kube-controller-manager"].into_iter().chain(KUBEADM.split_whitespace());
-        let command = stock_flags::command::<Flags>(ignored::FLAGS);
-        let matches = command.try_get_matches_from(words).map_err(|error| error.to_string()).unwrap();
-        let flags = Flags::from_arg_matches(&matches).unwrap();
-        assert_eq!(flags.controllers, ["*", "bootstrapsigner", "tokencleaner"]);
+        assert_eq!(config(KUBEADM).unwrap().controllers, ["*", "bootstrapsigner", "tokencleaner"]);
+    }
+
+    #[test]
+    fn each_family_has_its_mask() {
+        let dual =
+            |more: &str| config(&format!("--kubeconfig=k --cluster-cidr=10.0.0.0/16,fd00::/64 {more}"));
+        let both =
+            dual("--node-cidr-mask-size-ipv6=80 --service-cluster-ip-range=10.96.0.0/12,fd01::/108").unwrap();
+        assert_eq!((both.node_cidr_mask, both.node_cidr_mask_ipv6, both.service_cidrs.len()), (24, 80, 2));
+        assert!(both.validate().is_ok() && dual("--node-cidr-mask-size=24").is_err());
+        assert!(!dual("--allocate-node-cidrs=false").unwrap().runs("node-ipam-controller"));
     }
 }

@@ -4,7 +4,6 @@ use examples::stock_flags::Ignored;
 
 /// Each with the reason.
 pub(crate) const FLAGS: &[Ignored] = &[
-    ("allocate-node-cidrs", "nodes get pod networks unless --controllers leaves node-ipam-controller out"),
     ("authorization-always-allow-paths", "these are /healthz, /livez and /readyz"),
     ("cloud-provider", "clouds are the matter of cloud-controller-manager"),
     ("cluster-name", "nothing is named after the cluster"),
@@ -18,11 +17,34 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("requestheader-group-headers", PROXY),
     ("requestheader-username-headers", PROXY),
     ("service-account-private-key-file", "the API server signs tokens"),
-    (
-        "service-cluster-ip-range",
-        "nodes get no networks from the range of services if --cluster-cidr is another one",
-    ),
+    ("concurrent-cron-job-syncs", WORKERS),
+    ("concurrent-daemonset-syncs", WORKERS),
+    ("concurrent-deployment-syncs", WORKERS),
+    ("concurrent-endpoint-syncs", WORKERS),
+    ("concurrent-ephemeralvolume-syncs", WORKERS),
+    ("concurrent-gc-syncs", WORKERS),
+    ("concurrent-horizontal-pod-autoscaler-syncs", WORKERS),
+    ("concurrent-job-syncs", WORKERS),
+    ("concurrent-namespace-syncs", WORKERS),
+    ("concurrent-rc-syncs", WORKERS),
+    ("concurrent-replicaset-syncs", WORKERS),
+    ("concurrent-resource-quota-syncs", WORKERS),
+    ("concurrent-service-syncs", WORKERS),
+    ("concurrent-service-endpoint-syncs", WORKERS),
+    ("concurrent-serviceaccount-token-syncs", WORKERS),
+    ("concurrent-statefulset-syncs", WORKERS),
+    ("concurrent-ttl-after-finished-syncs", WORKERS),
+    ("concurrent-validating-admission-policy-status-syncs", WORKERS),
+    ("attach-detach-reconcile-sync-period", CHANGES),
+    ("min-resync-period", CHANGES),
+    ("namespace-sync-period", CHANGES),
+    ("pvclaimbinder-sync-period", CHANGES),
+    ("flex-volume-plugin-dir", "volumes come from CSI drivers"),
+    ("kube-api-content-type", "requests are JSON"),
+    ("leader-elect-resource-lock", "the lock is a lease"),
 ];
 
 const PROXY: &str = "nobody is believed to speak for others";
 const REQUESTS: &str = "the server limits requests";
+const CHANGES: &str = "controllers act when something changes";
+const WORKERS: &str = "each controller has a fixed number of workers";

@@ -1,14 +1,18 @@
 //! The controllers as a process of their own, against any Kubernetes API server.
 
+mod election;
 mod flags;
 mod ignored;
+mod multiplex;
+mod settings;
+mod thread;
 
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use examples::health::{Check, Health, master};
-use examples::{Failure, roles};
+use examples::{Failure, reach, roles};
 use flags::Flags;
 use kube_ctrl::Metrics;
 use prometheus_client::registry::Registry;
@@ -28,10 +32,13 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
-    let (client, metrics, mut registry) = (flags.client().await?, Metrics::default(), Registry::default());
+    let config = flags.cluster().await?;
+    let (client, metrics, mut registry) =
+        (reach::client(config.clone())?, Metrics::default(), Registry::default());
     metrics.register(&mut registry);
-    let leader = flags.leader_elect.then(|| master(&mut registry, NAME));
-    let manager = flags.manager(client.clone()).await?.counting(metrics);
+    let (lease, thread) = (flags.election.lease(), thread::Thread::start()?);
+    let leader = lease.as_ref().map(|_| master(&mut registry, NAME));
+    let manager = flags.manager(&config, &thread.runtime)?.counting(metrics);
     let (working, leading) = (manager.ready(), Arc::new(AtomicBool::new(false)));
     let leads = Arc::clone(&leading);
     // Who waits for the lease does its work by waiting.
@@ -39,10 +46,10 @@ async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
     let gate = flags.serving.gate().await?;
     let health = Health { ready: vec![working], metrics: Arc::new(registry), config: None, gate };
     let serving = flags.serving.serve(health, PORT, shutdown.clone());
-    let work = roles::lead(client, NAME, flags.leader_elect, shutdown, |token| async {
+    let work = roles::lead_with(client, lease, shutdown, |token| async {
         leading.store(true, Ordering::Relaxed);
         leader.inspect(|leader| _ = leader.set(1));
-        Ok(manager.run(token).await?)
+        Ok(thread.runtime.spawn(manager.run(token)).await??)
     });
     roles::beside(work, serving).await
 }

@@ -1,0 +1,43 @@
+//! What the command line says about the lease.
+
+use std::time::Duration;
+
+use clap::ArgAction;
+use kube_ctrl::leader::LeaderConfig;
+
+use super::settings::duration;
+
+#[derive(clap::Args)]
+pub(crate) struct Election {
+    /// Work only while holding a lease.
+    #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    leader_elect: bool,
+    /// The name of the lease.
+    #[arg(long, default_value = super::NAME, value_name = "NAME")]
+    leader_elect_resource_name: String,
+    /// Its namespace.
+    #[arg(long, default_value = "kube-system", value_name = "NAME")]
+    leader_elect_resource_namespace: String,
+    /// How long others wait after the last renewal.
+    #[arg(long, default_value = "15s", value_parser = duration, value_name = "DURATION")]
+    leader_elect_lease_duration: Duration,
+    /// How long the leader tries to renew before it gives up.
+    #[arg(long, default_value = "10s", value_parser = duration, value_name = "DURATION")]
+    leader_elect_renew_deadline: Duration,
+    /// The pause between tries.
+    #[arg(long, default_value = "2s", value_parser = duration, value_name = "DURATION")]
+    leader_elect_retry_period: Duration,
+}
+
+impl Election {
+    pub(crate) fn lease(&self) -> Option<LeaderConfig> {
+        self.leader_elect.then(|| LeaderConfig {
+            name: self.leader_elect_resource_name.clone(),
+            namespace: self.leader_elect_resource_namespace.clone(),
+            lease_duration: self.leader_elect_lease_duration,
+            renew_deadline: self.leader_elect_renew_deadline,
+            retry_period: self.leader_elect_retry_period,
+            ..LeaderConfig::default()
+        })
+    }
+}
