@@ -33,7 +33,7 @@ impl Outside {
 
 #[tokio::test(start_paused = true)]
 async fn a_cloud_with_both_families_survives() {
-    survive(Server::Fake, &[OUTSIDE], |cluster| {
+    survive(Server::Real, &[OUTSIDE], |cluster| {
         async move {
             let (cloud, mut instance) = (&cluster.outside.cloud, Instance::default());
             let (nodes, services) = (Api::<Node>::all(cluster.client.clone()), cluster.api::<Service>());
@@ -41,7 +41,7 @@ async fn a_cloud_with_both_families_survives() {
             cloud.start("a", instance);
             let taint =
                 json!({"key": "node.cloudprovider.kubernetes.io/uninitialized", "effect": "NoSchedule"});
-            let spec = json!({"podCIDRs": ["10.244.0.0/24", "fd00::/64"], "taints": [taint]});
+            let spec = json!({"podCIDR": "10.244.0.0/24", "podCIDRs": ["10.244.0.0/24", "fd00::/64"], "taints": [taint]});
             make::<Node>(&cluster, json!({"metadata": {"name": "a"}, "spec": spec})).await;
             cluster.until("two routes", || async { cloud.known_routes().len() == 2 }).await;
             let spec = json!({"type": "LoadBalancer", "ports": [{"port": 80}]});

@@ -114,8 +114,9 @@ mod tests {
         let (dir, listener) =
             (tempfile::tempdir().unwrap(), tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap());
         let path = examples::served::on(listener, "user", version, dir.path(), Default::default()).unwrap();
-        let config = examples::client::config(Kubeconfig::read_from(path).unwrap()).await.unwrap();
-        let client = client(Config { proxy_url: None, ..config }).unwrap();
+        let mut config = examples::client::config(Kubeconfig::read_from(path).unwrap()).await.unwrap();
+        config.proxy_url = None;
+        let client = client(config).unwrap();
         for (path, expected) in [("/api", "HTTP/2.0"), ("/api?watch=true", "HTTP/1.1")] {
             assert_eq!(
                 client.request_text(Request::get(path).body(Vec::new()).unwrap()).await.unwrap(),
