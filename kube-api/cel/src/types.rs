@@ -120,10 +120,10 @@ impl Type {
         Self::new(Kind::List(Arc::new(of), Merge::Atomic))
     }
 
-    /// Maps from texts to values of one type.
+    /// Maps from texts to values of one type. No schema can limit the length of keys, so estimates count them as empty, as upstream's do.
     #[must_use]
     pub fn map(of: Self) -> Self {
-        Self::new(Kind::Map(Arc::new([Self::text(), of])))
+        Self::new(Kind::Map(Arc::new([Self::text().at_most(0), of])))
     }
 
     /// Values that may be absent.

@@ -125,3 +125,10 @@ fn not_every_broken_rule_is_named() {
         json!({"type": "object", "properties": {"l": {"type": "array", "maxItems": 1000, "items": even}}});
     assert_eq!(broken(&schema, &json!({"l": vec![1; 1000]}), None).len(), 200);
 }
+
+#[test]
+fn rules_about_the_keys_of_a_map_are_affordable() {
+    let rule = json!({"rule": "self.all(key, key.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?/)?[A-Za-z0-9]+$') && key.split('/')[0].size() < 253)"});
+    let labels = json!({"type": "object", "maxProperties": 64, "additionalProperties": {"type": "string"}, "x-kubernetes-validations": [rule]});
+    assert_eq!(refused(&json!({"type": "object", "properties": {"labels": labels}})), [""; 0]);
+}
