@@ -55,7 +55,7 @@ pub(super) async fn start(
     servers.begin(&admin).await?;
     let client = control_plane.client(DNS_ACCOUNT, &[]);
     settings::until_granted(&client).await;
-    serve(flags, client, others, parts).await?;
+    serve(flags, &machine::host_name(), client, others, parts).await?;
     let shutdown = parts.shutdown.clone();
     parts.spawn("cluster DNS", async move {
         shutdown.run_until_cancelled(servers.follow(admin)).await;
@@ -68,6 +68,7 @@ pub(super) async fn start(
 /// Serves it on this machine, for its pods. The node's [label](label) says so to the cluster.
 pub(super) async fn serve(
     flags: &Flags,
+    node: &str,
     client: Client,
     others: watch::Receiver<Vec<IpAddr>>,
     parts: &mut Parts,
@@ -82,7 +83,7 @@ pub(super) async fn serve(
     let config = dns::Config { clients, ..settings::of_machine(&resolv) };
     // Pods of machines without a server of their own come under these machines' addresses.
     let server = dns::Dns::new(client, config)?.with_clients(others);
-    let server = server.with_pods_of(&machine::host_name()).with_config_map("kube-system", settings::MAP);
+    let server = server.with_pods_of(node).with_config_map("kube-system", settings::MAP);
     let ready = server.ready();
     parts.spawn("cluster DNS", server.run(udp, tcp, parts.shutdown.clone()));
     until(ready).await

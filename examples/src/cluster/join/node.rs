@@ -42,7 +42,7 @@ pub(super) async fn start(
     let (runtime, others) = around(&flags, clients, name, parts, progress).await?;
     let mut config = agent_config(dir, name, joined.node_ip())?;
     if joined.node_ip().is_ipv4() {
-        dns::serve(&flags, client.clone(), others, parts).await?;
+        dns::serve(&flags, name, client.clone(), others, parts).await?;
         config.labels.extend([dns::label()]);
     }
     config.kubelet_port = flags.kubelet_port;
