@@ -8,20 +8,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 /// Whether `toleration` tolerates `taint`.
 #[must_use]
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let effect = toleration.effect.as_deref().unwrap_or_default();
-    let key = toleration.key.as_deref().unwrap_or_default();
-    if (!effect.is_empty() && effect != taint.effect) || (!key.is_empty() && key != taint.key) {
-        return false;
-    }
-    match toleration.operator.as_deref().unwrap_or_default() {
-        "" | "Equal" => {
-            !key.is_empty()
-                && toleration.value.as_deref().unwrap_or_default()
-                    == taint.value.as_deref().unwrap_or_default()
-        }
-        "Exists" => true,
-        _ => false,
-    }
+    let own = [&toleration.key, &toleration.value, &toleration.effect].map(Option::as_deref);
+    let taint = [Some(&*taint.key), taint.value.as_deref(), Some(&taint.effect)];
+    kube_api_values::taint::tolerates(toleration.operator.as_deref(), own, taint)
 }
 
 /// Whether one of `tolerations` tolerates `taint`.
@@ -34,24 +23,7 @@ pub fn tolerated(tolerations: &[Toleration], taint: &Taint) -> bool {
 #[must_use]
 pub fn meets(requirement: &NodeSelectorRequirement, value: Option<&str>) -> bool {
     let values = requirement.values.as_deref().unwrap_or_default();
-    let compare = |greater: bool| {
-        let number = |text: &str| text.parse::<i64>().ok();
-        match (value.and_then(number), values) {
-            (Some(left), [right]) => {
-                number(right).is_some_and(|right| if greater { left > right } else { left < right })
-            }
-            _ => false,
-        }
-    };
-    match requirement.operator.as_str() {
-        "In" => value.is_some_and(|value| values.iter().any(|other| other == value)),
-        "NotIn" => !value.is_some_and(|value| values.iter().any(|other| other == value)),
-        "Exists" => value.is_some(),
-        "DoesNotExist" => value.is_none(),
-        "Gt" => compare(true),
-        "Lt" => compare(false),
-        _ => false,
-    }
+    kube_api_values::selector::meets(&requirement.operator, values, value)
 }
 
 /// Whether a node selector term matches a node; a term without requirements matches nothing.
@@ -71,13 +43,12 @@ pub fn labels_match(selector: Option<&LabelSelector>, labels: Option<&BTreeMap<S
     let value = |key: &str| labels.and_then(|labels| labels.get(key)).map(String::as_str);
     selector.match_labels.iter().flatten().all(|(key, wanted)| value(key) == Some(wanted))
         && selector.match_expressions.iter().flatten().all(|r| {
-            let requirement = NodeSelectorRequirement {
-                key: r.key.clone(),
-                operator: r.operator.clone(),
-                values: r.values.clone(),
-            };
             matches!(r.operator.as_str(), "In" | "NotIn" | "Exists" | "DoesNotExist")
-                && meets(&requirement, value(&r.key))
+                && kube_api_values::selector::meets(
+                    &r.operator,
+                    r.values.as_deref().unwrap_or_default(),
+                    value(&r.key),
+                )
         })
 }
 

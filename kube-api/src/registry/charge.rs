@@ -184,9 +184,12 @@ impl Registry {
                 let objects: Vec<Value> = objects.collect();
                 count(&mut quota, &names, change.kind, objects.iter(), change.now);
             }
-            let refuse = |why: String| Error::forbidden(subject.target(), why);
-            if let Some(after) = charge(&quota, change).map_err(refuse)? {
-                charged.push((found, stored_bytes(kind, &after, "")?));
+            match charge(&quota, change) {
+                Ok(Some(after)) => charged.push((found, stored_bytes(kind, &after, "")?)),
+                Ok(None) => {}
+                // What a node tells of a pod is true whether there is room or not.
+                Err(_) if subject.subresource == "status" && change.kind == ("", "pods") => {}
+                Err(why) => return Err(Error::forbidden(subject.target(), why)),
             }
         }
         Ok(charged)

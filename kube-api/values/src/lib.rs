@@ -1,5 +1,5 @@
-//! Values that every part of Kubernetes reads the same way: quantities, what a pod asks for, what a quota
-//! counts.
+//! Values that every part of Kubernetes reads the same way: quantities, selectors, taints, what a pod asks for,
+//! what a quota counts.
 //!
 //! Functions from values to values, without a clock, a client or a type of Kubernetes: objects are JSON. What
 //! an object looks like is not checked here; what makes no sense counts as absent.
@@ -17,9 +17,12 @@
 //! | module | what it is |
 //! |---|---|
 //! | [`quantity`] | `500m`, `1Gi`: parsing, comparison, the canonical form |
+//! | [`selector`], [`taint`] | whether a requirement is met, and a taint tolerated |
 //! | [`totals`] | what the containers of a pod have together |
 //! | [`quota`] | what an object takes from a `ResourceQuota`, and whether the quota is about it |
 
 pub mod quantity;
 pub mod quota;
+pub mod selector;
+pub mod taint;
 pub mod totals;

@@ -7,7 +7,7 @@ mod tests;
 use serde_json::Value;
 
 use crate::quantity::Quantity;
-use crate::totals::{Amounts, of_pod};
+use crate::totals::{Amounts, held};
 
 pub use scope::is_about;
 
@@ -45,7 +45,7 @@ pub fn usage(group: &str, plural: &str, object: &Value) -> Amounts {
     let mut usage = Amounts::from([(count(group, plural), one)]);
     match (group, plural) {
         ("", "pods") if matches!(object["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) => {}
-        ("", "pods") => pod(&object["spec"], &mut usage),
+        ("", "pods") => pod(object, &mut usage),
         ("", "services") => service(&object["spec"], &mut usage),
         ("", "persistentvolumeclaims") => claim(object, &mut usage),
         ("resource.k8s.io", "resourceclaims") => devices(object, &mut usage),
@@ -55,16 +55,16 @@ pub fn usage(group: &str, plural: &str, object: &Value) -> Amounts {
     usage
 }
 
-fn pod(spec: &Value, usage: &mut Amounts) {
+fn pod(pod: &Value, usage: &mut Amounts) {
     usage.insert("pods".to_owned(), Quantity::from(1));
-    for (name, amount) in of_pod(spec, "requests") {
+    for (name, amount) in held(pod, "requests") {
         let is_basic = matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage");
         usage.insert(format!("requests.{name}"), amount);
         if is_basic || name.starts_with("hugepages-") {
             usage.insert(name, amount);
         }
     }
-    for (name, amount) in of_pod(spec, "limits") {
+    for (name, amount) in held(pod, "limits") {
         if matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") {
             usage.insert(format!("limits.{name}"), amount);
         }

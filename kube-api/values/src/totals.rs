@@ -1,10 +1,14 @@
 //! What a pod asks for, and what its containers have together.
 
+mod sum;
+
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
 use crate::quantity::Quantity;
+
+pub use sum::{Need, Sum};
 
 /// Resources by name.
 pub type Amounts = BTreeMap<String, Quantity>;
@@ -22,29 +26,48 @@ pub fn is_shared(name: &str) -> bool {
 
 /// The sum over the containers of a pod, where those that run first count only as far as they need more.
 pub fn of_containers(spec: &Value, field: &str) -> Amounts {
-    let list = |name: &str| spec.get(name).and_then(Value::as_array).into_iter().flatten();
-    let of = |container: &Value| amounts(&container["resources"][field]);
-    let mut sum = Amounts::new();
-    list("containers").for_each(|container| add(&mut sum, &of(container)));
-    let (mut sidecars, mut peak) = (Amounts::new(), Amounts::new());
-    for container in list("initContainers") {
-        let mut own = of(container);
+    containers(spec, |container| amounts(&container["resources"][field]))
+}
+
+fn containers(spec: &Value, of: impl Fn(&Value) -> Amounts) -> Amounts {
+    let mut sum = Sum::default();
+    for container in items(&spec["initContainers"]) {
         if container["restartPolicy"] == "Always" {
-            add(&mut sum, &own);
-            add(&mut sidecars, &own);
-            raise(&mut peak, &sidecars);
+            sum.stays(&of(container))
         } else {
-            add(&mut own, &sidecars);
-            raise(&mut peak, &own);
+            sum.ends(of(container))
         }
     }
-    raise(&mut sum, &peak);
-    sum
+    items(&spec["containers"]).for_each(|container| sum.stays(&of(container)));
+    sum.total()
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
 /// The same of a whole pod: what it says for all of its containers counts more than what they say, and its overhead comes on top.
 pub fn of_pod(spec: &Value, field: &str) -> Amounts {
-    let mut sum = of_containers(spec, field);
+    whole(spec, field, of_containers(spec, field))
+}
+
+/// The same of a pod with its status: what a resize takes away counts until the node has taken it, and what no node can give does not.
+pub fn held(pod: &Value, field: &str) -> Amounts {
+    let status = &pod["status"];
+    let is_infeasible =
+        items(&status["conditions"]).any(|c| c["type"] == "PodResizePending" && c["reason"] == "Infeasible");
+    let of = |container: &Value| {
+        let mut all = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
+        let known = all.find(|known| known["name"] == container["name"]).unwrap_or_default();
+        let is_wanted = !is_infeasible || known["resources"].is_null();
+        let mut need = if is_wanted { amounts(&container["resources"][field]) } else { Amounts::new() };
+        need.raise(&amounts(&known["resources"][field]));
+        need
+    };
+    whole(&pod["spec"], field, containers(&pod["spec"], of))
+}
+
+fn whole(spec: &Value, field: &str, mut sum: Amounts) -> Amounts {
     sum.extend(amounts(&spec["resources"][field]).into_iter().filter(|(name, _)| is_shared(name)));
     let mut overhead = amounts(&spec["overhead"]);
     // What is not limited is not limited to its overhead.
@@ -60,9 +83,15 @@ pub fn add(sum: &mut Amounts, more: &Amounts) {
     }
 }
 
-fn raise(peak: &mut Amounts, other: &Amounts) {
-    for (name, amount) in other {
-        peak.entry(name.clone()).and_modify(|peak| *peak = (*peak).max(*amount)).or_insert(*amount);
+impl Need for Amounts {
+    fn add(&mut self, other: &Self) {
+        add(self, other);
+    }
+
+    fn raise(&mut self, other: &Self) {
+        for (name, amount) in other {
+            self.entry(name.clone()).and_modify(|peak| *peak = (*peak).max(*amount)).or_insert(*amount);
+        }
     }
 }
 

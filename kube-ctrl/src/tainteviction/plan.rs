@@ -57,15 +57,9 @@ pub(super) fn endurance(pod: &Pod, taints: &[Taint]) -> Endurance {
 
 /// Whether a toleration is for a taint.
 pub(crate) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let effect = toleration.effect.as_deref().unwrap_or_default();
-    let key = toleration.key.as_deref().unwrap_or_default();
-    let value = toleration.value.as_deref().unwrap_or_default();
-    let matches_value = match toleration.operator.as_deref().unwrap_or_default() {
-        "Exists" => true,
-        "" | "Equal" => value == taint.value.as_deref().unwrap_or_default(),
-        _ => false,
-    };
-    (effect.is_empty() || effect == taint.effect) && (key.is_empty() || key == taint.key) && matches_value
+    let own = [&toleration.key, &toleration.value, &toleration.effect].map(Option::as_deref);
+    let taint = [Some(&*taint.key), taint.value.as_deref(), Some(&taint.effect)];
+    kube_api_values::taint::tolerates(toleration.operator.as_deref(), own, taint)
 }
 
 fn evict(pod: &Pod, now: Timestamp) -> Vec<Action> {

@@ -36,23 +36,7 @@ fn matches(term: &NodeSelectorTerm, name: &str, labels: &BTreeMap<String, String
 
 fn holds(requirement: &NodeSelectorRequirement, value: Option<&str>) -> bool {
     let values = requirement.values.as_deref().unwrap_or_default();
-    let is_listed = value.is_some_and(|value| values.iter().any(|listed| listed == value));
-    match requirement.operator.as_str() {
-        "In" => is_listed,
-        "NotIn" => !is_listed,
-        "Exists" => value.is_some(),
-        "DoesNotExist" => value.is_none(),
-        "Gt" => numbers(value, values).is_some_and(|(own, bound)| own > bound),
-        "Lt" => numbers(value, values).is_some_and(|(own, bound)| own < bound),
-        _ => false,
-    }
-}
-
-fn numbers(value: Option<&str>, values: &[String]) -> Option<(i64, i64)> {
-    match values {
-        [bound] => Some((value?.parse().ok()?, bound.parse().ok()?)),
-        _ => None,
-    }
+    kube_api_values::selector::meets(&requirement.operator, values, value)
 }
 
 #[cfg(test)]

@@ -178,18 +178,14 @@ pub(crate) fn request(pod: &Pod, name: &str, read: fn(&Quantity) -> i64) -> i64 
 
 /// The sum over a pod's containers and sidecars, or more when an init container needs more.
 fn total(pod: &Pod, of: impl Fn(&Container) -> i64) -> i64 {
-    let (mut sidecars, mut peak, mut apps) = (0_i64, 0_i64, 0_i64);
+    let mut sum = kube_api_values::totals::Sum::default();
     for container in spec::containers(pod) {
         let wanted = of(&container.spec);
         match container.kind {
-            spec::Kind::Init => peak = peak.max(sidecars.saturating_add(wanted)),
-            spec::Kind::Sidecar => {
-                sidecars = sidecars.saturating_add(wanted);
-                peak = peak.max(sidecars);
-            }
-            spec::Kind::App => apps = apps.saturating_add(wanted),
+            spec::Kind::Init => sum.ends(wanted),
+            spec::Kind::Sidecar | spec::Kind::App => sum.stays(&wanted),
             spec::Kind::Ephemeral => {}
         }
     }
-    peak.max(sidecars.saturating_add(apps))
+    sum.total()
 }

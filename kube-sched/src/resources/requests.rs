@@ -1,6 +1,7 @@
 //! What a pod asks of a node: containers, init containers, sidecars, pod-level requests, overhead and resizes in progress.
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec};
+use kube_api_values::totals::{Need, Sum, is_shared};
 
 use super::Resources;
 use crate::Error;
@@ -61,7 +62,7 @@ pub(crate) fn nonzero_requests_of_containers(pod: &Pod) -> Result<Resources, Err
 fn pod_level(spec: &PodSpec) -> impl Iterator<Item = &str> {
     let requests = spec.resources.iter().flat_map(|resources| resources.requests.iter().flatten());
     let names = requests.map(|(name, _)| name.as_str());
-    names.filter(|name| matches!(*name, "cpu" | "memory") || name.starts_with("hugepages-"))
+    names.filter(|name| is_shared(name))
 }
 
 /// Whether the pod, its overhead or a container names a resource.
@@ -104,25 +105,28 @@ fn containers(pod: &Pod, spec: &PodSpec, assumed: Assumed) -> Result<Resources, 
     let running = status.and_then(|s| s.container_statuses.as_deref()).unwrap_or_default();
     let running_init = status.and_then(|s| s.init_container_statuses.as_deref()).unwrap_or_default();
     let infeasible = is_resize_infeasible(pod);
-    let mut sum = Resources::default();
-    for container in &spec.containers {
-        sum.add(&container_requests(container, running, infeasible, assumed)?);
-    }
-    let (mut sidecars, mut peak) = (Resources::default(), Resources::default());
+    let mut sum = Sum::default();
     for container in spec.init_containers.iter().flatten() {
         if container.restart_policy.as_deref() == Some("Always") {
-            let requests = container_requests(container, running_init, infeasible, assumed)?;
-            sum.add(&requests);
-            sidecars.add(&requests);
-            peak.max(&sidecars);
+            sum.stays(&container_requests(container, running_init, infeasible, assumed)?);
         } else {
-            let mut requests = container_requests(container, &[], false, assumed)?;
-            requests.add(&sidecars);
-            peak.max(&requests);
+            sum.ends(container_requests(container, &[], false, assumed)?);
         }
     }
-    sum.max(&peak);
-    Ok(sum)
+    for container in &spec.containers {
+        sum.stays(&container_requests(container, running, infeasible, assumed)?);
+    }
+    Ok(sum.total())
+}
+
+impl Need for Resources {
+    fn add(&mut self, other: &Self) {
+        Self::add(self, other);
+    }
+
+    fn raise(&mut self, other: &Self) {
+        Self::max(self, other);
+    }
 }
 
 /// Whether the node has said that it can never grant the resize that the pod's specification asks for.

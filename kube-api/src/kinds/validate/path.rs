@@ -91,12 +91,12 @@ impl From<&Path<'_>> for String {
 
 /// Following pointers without the copies that [`Value::pointer`] makes of every step.
 pub(in crate::kinds) trait Reach {
-    /// What lies at `/one/other`: names of fields, without escapes.
+    /// What lies at `/one/other`.
     fn at(&self, pointer: &str) -> Option<&Value>;
 }
 
 impl Reach for Value {
     fn at(&self, pointer: &str) -> Option<&Value> {
-        pointer.split('/').skip(1).try_fold(self, |value, name| value.get(name))
+        crate::object::at(self, pointer)
     }
 }

@@ -96,3 +96,13 @@ fn scopes_choose_pods() {
         assert_eq!(is_about(&spec, "", "services", &json!({})), spec == json!({}), "{spec}");
     }
 }
+
+#[test]
+fn a_pod_holds_what_its_node_has_not_taken_back() {
+    let container = |cpu: &str| json!([{"name": "a", "resources": {"requests": {"cpu": cpu}}}]);
+    for (wanted, reason, counted) in [("1", "", "2"), ("3", "Deferred", "3"), ("3", "Infeasible", "2")] {
+        let status = json!({"containerStatuses": container("2"), "conditions": [{"type": "PodResizePending", "reason": reason}]});
+        let pod = json!({"spec": {"containers": container(wanted)}, "status": status});
+        assert_eq!(usage("", "pods", &pod)["cpu"].to_string(), counted);
+    }
+}
