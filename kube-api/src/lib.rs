@@ -73,6 +73,12 @@
 //! - Items of lists name their kind, since they are the stored bytes. Answers to reviews have no `managedFields`.
 //! - Admission sees a new object with its generated name and its uid, and cannot change them.
 //! - A pod that nothing keeps goes in one write: watchers see no version of it with a `deletionTimestamp` before.
+//! - Complaints show structures as JSON, without a diff. Warnings do not depend on what an object was before.
+//! - An empty text gets the field's default also where upstream refuses it. Selectors of devices are parsed, not checked for types.
+//! - So that no agent gets stuck, a status may have several addresses of one family, one address twice, and a container that runs again.
+//! - The generation counts changes outside metadata and status, also for Deployments and EndpointSlices. The server does not
+//!   fill in a volume's `lastPhaseTransitionTime`.
+//! - Restart rules of a sidecar are refused, as the release does; early builds of 1.35 dropped them.
 //! - Unknown fields are named in the order of the alphabet, and not in that of the body.
 //!
 //! # A write's way

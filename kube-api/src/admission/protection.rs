@@ -7,17 +7,18 @@ use super::{Admission, Lookup, Operation, Review};
 use crate::error::Result;
 
 /// What a controller removes once the object is unused.
-const FINALIZERS: [(&str, &str); 2] = [
-    ("persistentvolumes", "kubernetes.io/pv-protection"),
-    ("persistentvolumeclaims", "kubernetes.io/pvc-protection"),
+const FINALIZERS: [(&str, &str, &str); 3] = [
+    ("", "persistentvolumes", "kubernetes.io/pv-protection"),
+    ("", "persistentvolumeclaims", "kubernetes.io/pvc-protection"),
+    ("storage.k8s.io", "volumeattributesclasses", "kubernetes.io/vac-protection"),
 ];
 
 #[derive(Debug)]
 pub(super) struct StorageObjectInUseProtection;
 
 fn finalizer(review: &Review<'_>) -> Option<&'static str> {
-    let found = FINALIZERS.iter().find(|(plural, _)| review.is(Operation::Create, "", plural));
-    found.map(|(_, finalizer)| *finalizer)
+    let found = FINALIZERS.iter().find(|(group, plural, _)| review.is(Operation::Create, group, plural));
+    found.map(|(.., finalizer)| *finalizer)
 }
 
 #[async_trait]

@@ -52,7 +52,7 @@ impl Pool {
         match share {
             Share::Address(address) if self.all_ranges().iter().any(|range| holds(range, address)) => None,
             Share::Address(_) => Some("the provided network does not match the current range".to_owned()),
-            Share::Port(port) if self.ports.contains(&port) => None,
+            Share::Port(port) if port.try_into().is_ok_and(|port: u16| self.ports.contains(&port)) => None,
             Share::Port(_) => Some(format!(
                 "provided port is not in the valid range. The range of valid ports is {low}-{high}"
             )),
@@ -74,7 +74,9 @@ impl Pool {
     pub(super) fn ports(&self) -> impl Iterator<Item = Share> + Send {
         let size = self.ports.len() as u64;
         let offsets = order(size, (size / 32).clamp(16, 128), &self.tried[1]);
-        offsets.filter_map(|offset| self.ports.clone().nth(offset.try_into().ok()?)).map(Share::Port)
+        offsets
+            .filter_map(|offset| self.ports.clone().nth(offset.try_into().ok()?))
+            .map(|port| Share::Port(port.into()))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::object::list;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Share {
     Address(IpAddr),
-    Port(u16),
+    Port(i64),
 }
 
 impl Share {
@@ -26,7 +26,7 @@ impl Share {
     pub(super) fn of(field: &Value) -> Option<Self> {
         match field {
             Value::String(address) => address.parse().ok().map(Self::Address),
-            port => port.as_u64()?.try_into().ok().filter(|port| *port > 0).map(Self::Port),
+            port => port.as_i64().filter(|port| *port != 0).map(Self::Port),
         }
     }
 

@@ -1,11 +1,9 @@
 //! The rows of the built-in kinds.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use super::kind::Text;
 use super::names::NameRule;
-use super::strategy::{Plain, Strategy};
 use super::{Kind, Scope, SelectableField, StorageKey, Subresource, rules};
 use crate::schema::{self, SchemaRef};
 use crate::table::Printer;
@@ -36,7 +34,7 @@ const ROWS: &[Row] = &[
     ("v1", "ComponentStatus", "componentstatuses", "cs", "", "CR", "", ""),
     ("v1", "ConfigMap", "configmaps", "cm", "", "", "", ""),
     ("v1", "Endpoints", "endpoints", "ep", "", "", "", ""),
-    ("v1", "Event", "events", "ev", "", "", "", EVENT_FIELDS),
+    ("v1", "Event", "events", "ev", "", "P", "", EVENT_FIELDS),
     ("v1", "LimitRange", "limitranges", "limits", "", "", "", ""),
     ("v1", "Namespace", "namespaces", "ns", "", "CLD", "finalize status", "status.phase"),
     ("v1", "Node", "nodes", "no", "", "C", "proxy status", "spec.unschedulable:false"),
@@ -54,7 +52,7 @@ const ROWS: &[Row] = &[
     ("apps/v1", "DaemonSet", "daemonsets", "ds", "all", "G", "status", ""),
     ("apps/v1", "Deployment", "deployments", "deploy", "all", "G", "scale status", ""),
     ("apps/v1", "ReplicaSet", "replicasets", "rs", "all", "G", "scale status", "status.replicas:0"),
-    ("apps/v1", "StatefulSet", "statefulsets", "sts", "all", "G", "scale status", "status.successful"),
+    ("apps/v1", "StatefulSet", "statefulsets", "sts", "all", "GL", "scale status", "status.successful"),
     ("events.k8s.io/v1", "Event", "events", "ev", "", "", "", EVENT_V1_FIELDS),
     ("authentication.k8s.io/v1", "SelfSubjectReview", "selfsubjectreviews", "", "", "CV", "", ""),
     ("authentication.k8s.io/v1", "TokenReview", "tokenreviews", "", "", "CV", "", ""),
@@ -72,7 +70,7 @@ const ROWS: &[Row] = &[
     ("networking.k8s.io/v1", "IPAddress", "ipaddresses", "ip", "", "CP", "", ""),
     ("networking.k8s.io/v1", "NetworkPolicy", "networkpolicies", "netpol", "", "G", "", ""),
     ("networking.k8s.io/v1", "ServiceCIDR", "servicecidrs", "", "", "C", "status", ""),
-    ("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets", "pdb", "", "G", "status", ""),
+    ("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets", "pdb", "", "GP", "status", ""),
     ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "clusterrolebindings", "", "", "CP", "", ""),
     ("rbac.authorization.k8s.io/v1", "ClusterRole", "clusterroles", "", "", "CP", "", ""),
     ("rbac.authorization.k8s.io/v1", "RoleBinding", "rolebindings", "", "", "P", "", ""),
@@ -186,7 +184,7 @@ fn kind(row: &Row) -> Option<Kind> {
         generation: has('G'),
         name_rule: name_rule(flags),
         printer: Printer::builtin(group, kind),
-        strategy: rules::strategy(group, kind).unwrap_or_else(|| -> Arc<dyn Strategy> { Arc::new(Plain) }),
+        strategy: rules::strategy(group, kind),
     })
 }
 

@@ -124,6 +124,7 @@ async fn two_servers_share_the_ports_of_nodes() {
     let made = futures::future::join_all(made).await;
     let port = |made: &crate::raw::Answer| made.ok()["spec"]["ports"][0]["nodePort"].as_u64().unwrap();
     assert_eq!(made.iter().map(port).collect::<std::collections::BTreeSet<_>>(), (30000..=30009).collect());
+    assert_eq!(both[0].post(SERVICES, on_nodes("more", 70_000.into())).await.code, 422);
     let full = both[0].post(SERVICES, on_nodes("more", Value::Null)).await.status().2;
     assert_eq!(full, "Internal error occurred: failed to allocate a nodePort: range is full");
     let addresses = both[0].get(ADDRESSES).await.ok()["items"].take();

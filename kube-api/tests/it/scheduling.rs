@@ -179,7 +179,8 @@ async fn administrators_get_to_devices_only_where_the_namespace_says_so() {
     let claim = object("ResourceClaim", "a", devices.clone());
     admin.post("/apis/resource.k8s.io/v1/namespaces/marked/resourceclaims", claim).await.ok();
 
-    let mut plain = admin.post(&claims, object("ResourceClaim", "b", json!({}))).await.ok();
+    let asked = json!({"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpu"}}]}});
+    let mut plain = admin.post(&claims, object("ResourceClaim", "b", asked)).await.ok();
     let result = json!({"request": "r", "driver": "d", "pool": "p", "device": "gpu-0", "adminAccess": true});
     plain["status"] = json!({"allocation": {"devices": {"results": [result]}}});
     let granted = admin.put(&format!("{claims}/b/status"), plain.clone()).await.status();
@@ -187,7 +188,7 @@ async fn administrators_get_to_devices_only_where_the_namespace_says_so() {
         granted.0 == 422 && granted.2.contains("status.allocation.devices.results[0].adminAccess"),
         "{granted:?}"
     );
-    plain["spec"] = json!({"devices": {"requests": [], "constraints": null}});
+    plain["spec"]["devices"]["constraints"] = json!([]);
     let mut plain = admin.put(&format!("{claims}/b"), plain).await.ok();
     plain["spec"] = devices;
     let changed = admin.put(&format!("{claims}/b"), plain).await.status();

@@ -166,13 +166,13 @@ impl Strategy for Rules {
 }
 
 /// The strategy of a built-in kind.
-pub(super) fn strategy(group: &str, kind: &str) -> Option<Arc<dyn Strategy>> {
+pub(super) fn strategy(group: &str, kind: &str) -> Arc<dyn Strategy> {
     let (defaults, checks) = (tables::defaults(group, kind), Table::builtin(group, kind));
     let (lifecycle, versions) = (lifecycle::lifecycle(group, kind), convert::versions(group, kind));
     let rules = Rules { tidy: tidy::lines(group, kind), ..own(group, kind).unwrap_or(Rules::NONE) };
     let schema = if rules.pods.is_empty() { None } else { schema_of(group, kind) };
     let versions = versions.unwrap_or(convert::SAME);
-    Some(Arc::new(Rules { defaults, checks, schema, lifecycle, versions, ..rules }))
+    Arc::new(Rules { defaults, checks, schema, lifecycle, versions, ..rules })
 }
 
 /// What a kind has beyond its lines in the tables.

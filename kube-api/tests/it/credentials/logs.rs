@@ -52,6 +52,8 @@ impl Subscriber for Log {
 #[tokio::test]
 async fn security_15_no_secret_is_logged() {
     let log = Log::default();
+    // With only one subscriber, the thread that comes to a line first decides for all whether it is logged.
+    let _second = tracing::Dispatch::new(Log::default());
     let _logging = tracing::subscriber::set_default(log.clone());
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     let mut authentication = Authentication::default();
