@@ -22,7 +22,8 @@ pub(super) fn inherit(subject: &Subject, object: &mut Value, current: &Value) ->
     for key in ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generateName"]
     {
         let absent = object.get("metadata").and_then(|m| m.get(key)).is_none_or(Value::is_null);
-        if let (true, Some(value)) = (absent, before.and_then(|m| m.get(key))) {
+        // A manifest that was exported elsewhere has another time.
+        if let (true, Some(value)) = (absent || key == "creationTimestamp", before.and_then(|m| m.get(key))) {
             set_meta(object, key, value.clone());
         }
     }

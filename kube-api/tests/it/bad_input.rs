@@ -171,7 +171,7 @@ async fn bad_patches_change_nothing() {
         ("merge-patch", json!({"data": {"x": 1}}), 422),
         ("merge-patch", json!({"metadata": {"uid": "another"}}), 409),
         ("merge-patch", json!({"metadata": {"resourceVersion": "1"}}), 409),
-        ("merge-patch", json!({"metadata": {"creationTimestamp": "2020-01-01T00:00:00Z"}}), 422),
+        ("merge-patch", json!({"metadata": {"creationTimestamp": "2020-01-01T00:00:00Z"}}), 200),
         ("apply-patch", json!({}), 415),
         ("strategic-merge-patch", json!([]), 400),
     ];

@@ -10,15 +10,15 @@ use crate::custom::shape::META;
 use crate::field::FieldError;
 use crate::object::text;
 
-/// Whether a word is used; what is empty says nothing.
+/// Whether a word is used; what is empty says nothing, unless it is a default.
 pub(super) fn has(schema: &Value, word: &str) -> bool {
     schema.get(word).is_some_and(|value| match value {
-        Value::Null | Value::Bool(false) => false,
+        Value::Null => false,
+        _ if word == "default" => true,
+        Value::Bool(is) => *is,
         Value::String(text) => !text.is_empty(),
         Value::Array(items) => !items.is_empty(),
-        Value::Object(map) => {
-            !map.is_empty() || matches!(word, "items" | "not" | "additionalProperties" | "default")
-        }
+        Value::Object(map) => !map.is_empty() || matches!(word, "items" | "not" | "additionalProperties"),
         _ => true,
     })
 }

@@ -97,3 +97,10 @@ fn what_is_left_out_is_filled_in() {
     assert_eq!(given["spec"]["conversion"], json!({"strategy": "None"}));
     assert_eq!(given["status"]["storedVersions"], json!(["v2"]));
 }
+
+#[test]
+fn an_empty_default_is_one() {
+    let item = json!({"type": "object", "properties": {"name": {"type": "string", "default": ""}}});
+    let list = json!({"type": "array", "items": item, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]});
+    check(&definition(object(list)), &[]);
+}

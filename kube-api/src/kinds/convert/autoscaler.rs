@@ -37,6 +37,7 @@ const FIELDS: [(&str, &str, &str, &str); 11] = [
 /// Who names no metric means the processor.
 pub(in crate::kinds) fn default(object: &mut Value) {
     if object["apiVersion"] == "autoscaling/v1"
+        && object["spec"].is_object()
         && object["metadata"]["annotations"][format!("{PREFIX}metrics")].is_null()
     {
         field_mut(object, "spec").entry(TARGET).or_insert(80.into());
