@@ -34,7 +34,7 @@ const CONTAINER: Sieve = without!("args" "command" "image" "imagePullPolicy" "li
 const STATUS: Sieve = without!("allocatedResources" "hostIP" "hostIPs";
     "containerStatuses": CONTAINER_STATUS, "initContainerStatuses": CONTAINER_STATUS);
 const CONTAINER_STATUS: Sieve =
-    without!("allocatedResources" "containerID" "image" "imageID" "resources" "user" "volumeMounts";);
+    without!("allocatedResources" "containerID" "image" "imageID" "user" "volumeMounts";);
 
 /// Reads all of an object.
 pub(super) fn whole<K: DeserializeOwned>(text: &str) -> Result<K, ReadError> {
@@ -100,7 +100,12 @@ fn is_quiet(pod: &str) -> bool {
         pod.match_indices('C')
             .any(|(at, _)| pod[at..].strip_prefix("Count\":").is_some_and(|count| !count.starts_with('0')))
     };
-    !["deletionTimestamp", "terminated", "waiting"].iter().any(|word| pod.contains(word)) && !has_restarted()
+    // Quotas count what the containers of a resized pod still hold.
+    let is_changed =
+        || pod.split_once("\"generation\":").is_some_and(|(_, number)| !number.starts_with("1,"));
+    !["deletionTimestamp", "terminated", "waiting"].iter().any(|word| pod.contains(word))
+        && !has_restarted()
+        && !is_changed()
 }
 
 #[cfg(test)]

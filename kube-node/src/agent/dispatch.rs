@@ -231,10 +231,7 @@ impl Dispatcher {
         let (uid, ended) = (uid.to_owned(), uid.to_owned());
         let (context, pod_now) = (Arc::clone(&self.context), Arc::clone(pod));
         let run = serve(context, pod_now, admission, receiver, Arc::clone(&poke), self.shutdown.clone());
-        self.tasks.spawn(async move {
-            run.await;
-            ended
-        });
+        self.tasks.spawn(futures::FutureExt::map(run, |()| ended));
         let static_name = is_static(pod).then(|| name_of(pod));
         self.workers.insert(uid, Handle { news, poke, static_name });
     }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use kube_ctrl_informer::{Event, Source, decode, seed_for};
+use kube_ctrl_informer::{Event, Source, seed_for};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -324,7 +324,7 @@ impl Agent {
     ) {
         let source = Source::all::<Pod>(self.client.clone(), seed_for(&self.config.node_name));
         let source = source.fields(format!("spec.nodeName={}", self.config.node_name));
-        let mut pods = source.events(decode::<Pod>);
+        let mut pods = source.events(crate::pod::read::read);
         let mut happenings = self.runtime.events();
         let mut stages = dispatcher.stages();
         let mut audits = tokio::time::interval(self.config.relist);

@@ -18,6 +18,7 @@ pub(crate) mod plan;
 pub(crate) mod ports;
 pub(crate) mod pressure;
 pub(crate) mod quantity;
+pub(crate) mod read;
 pub(crate) mod resize;
 pub(crate) mod resources;
 pub(crate) mod security;

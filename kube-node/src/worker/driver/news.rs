@@ -40,7 +40,8 @@ impl Worker {
     }
 
     /// Takes the answer to a report. What the pod may use is only in what the agent tells, and so is another specification.
-    fn accept_answer(&mut self, answer: Pod) {
+    fn accept_answer(&mut self, mut answer: Pod) {
+        answer.metadata.managed_fields = None;
         match answer.metadata.generation == self.pod.metadata.generation {
             true => self.accept(&Pod { spec: self.pod.spec.clone(), ..answer }),
             // The watch may have told of later changes before.
