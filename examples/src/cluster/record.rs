@@ -10,7 +10,7 @@ use crate::{Failure, kubeconfig};
 
 pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
     let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    match std::fs::read(&path) {
+    match std::fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(failed(&error).into()),
         Ok(text) => Ok(Some(serde_json::from_slice(&text).map_err(|error| failed(&error))?)),

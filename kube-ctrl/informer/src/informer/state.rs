@@ -99,16 +99,18 @@ impl<K> State<K> {
 impl<K: Cached> State<K> {
     /// Takes a version of an object, unless one is known that is at least as new.
     pub(super) fn insert(&mut self, new: Arc<K>) -> Option<Change<K>> {
-        let (entry, old) = match self.objects.entry(name_of(new.meta()).into()) {
-            Entry::Vacant(entry) => (entry.insert_entry(Arc::new(RwLock::new(new.clone()))), None),
+        let (name, place, old) = match self.objects.entry(name_of(new.meta()).into()) {
+            Entry::Vacant(entry) => {
+                (entry.key().clone(), entry.insert(Arc::new(RwLock::new(new.clone()))), None)
+            }
             Entry::Occupied(entry) if covers(&**entry.get().read(), revision_of(&*new)) => return None,
             Entry::Occupied(entry) => {
                 let old = std::mem::replace(&mut *entry.get().write(), new.clone());
-                (entry, Some(old))
+                (entry.key().clone(), entry.into_mut(), Some(old))
             }
         };
         let versions = [old.as_deref(), Some(&*new)];
-        self.indexes.iter_mut().for_each(|index| index.replace(entry.key(), entry.get(), versions));
+        self.indexes.iter_mut().for_each(|index| index.replace(&name, place, versions));
         self.forget_unreadable(|| Key::of(&*new));
         Some(Change { old, new: Some(new) })
     }
