@@ -165,7 +165,13 @@ impl Reconcile for ResourceQuotaController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.primary::<ResourceQuota>();
+        wiring.watch_later::<ResourceQuota>(|change| {
+            // What the admission has counted may not be known here yet, and a count without it would give its room away again.
+            let is_status =
+                change.old.as_ref().zip(change.new.as_ref()).is_some_and(|(old, new)| old.spec == new.spec);
+            let keys = change.latest().map(|quota| Key::of(quota.as_ref())).into_iter().collect();
+            (if is_status { LATER } else { Duration::ZERO }, keys)
+        });
         self.others.wire(wiring.queue());
         let (quotas, queue) = (self.quotas.clone(), wiring.queue());
         wiring.watch::<Pod>(move |change| quotas_of(&quotas, &queue, ("", "pods"), change));

@@ -60,3 +60,17 @@ async fn what_is_used_is_counted_and_given_back() {
     until_used(&cluster, "all", none).await;
     until_used(&cluster, "best", json!({"pods": "0"})).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn what_the_admission_has_counted_stays_until_its_pod_can_be_known() {
+    let cluster = Cluster::start(Server::Real, &["resourcequota-controller"]).await;
+    cluster
+        .create::<ResourceQuota>(json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}}))
+        .await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let charged = Patch::Merge(json!({"status": {"used": {"pods": "1"}}}));
+    cluster.api::<ResourceQuota>().patch_status("q", &PatchParams::default(), &charged).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(used(&cluster, "q").await, json!({"pods": "1"}));
+    until_used(&cluster, "q", json!({"pods": "0"})).await;
+}
