@@ -96,9 +96,14 @@ impl Prober {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut counter =
             Counter::new(probe.success_threshold.unwrap_or(1), probe.failure_threshold.unwrap_or(3));
+        let mut may_be_early = kind == VerdictKind::Readiness;
         loop {
             ticks.tick().await;
             let result = self.target.probe(&probe).await;
+            // The first attempt usually comes before the program listens, which should not cost it a whole period.
+            if std::mem::take(&mut may_be_early) && result.is_err() {
+                ticks.reset_after(Duration::from_secs(1));
+            }
             if let Err(error) = &result {
                 let message = format!("{} probe failed: {error}", kind.as_str());
                 let name = Some(self.target.container.name.as_str());

@@ -70,3 +70,19 @@ async fn readiness_is_followed_while_a_pod_ends() {
     let messages = cluster.api.event_messages("Unhealthy");
     assert!(messages.iter().all(|message| message.starts_with("Readiness")), "{messages:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_container_that_was_asked_too_early_is_soon_asked_again() {
+    let (cluster, mut failing) = (Cluster::new(), Script::default());
+    failing.exec.exit_code = 1;
+    cluster.runtime.script("web", failing);
+    cluster.start();
+    let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 30});
+    cluster
+        .api
+        .put("pods", pod("web", "Always", json!([{"name": "c", "image": "web", "readinessProbe": probe}])));
+    cluster.until("web", "asked", |_| !cluster.api.event_messages("Unhealthy").is_empty()).await;
+    cluster.runtime.script("web", Script::default());
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(is_ready(&cluster.api.get("pods", "default", "web").expect("it is there")));
+}
