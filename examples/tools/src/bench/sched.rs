@@ -1,7 +1,6 @@
 //! The scheduler on 5,000 hollow nodes, with the shapes of scheduler_perf: decisions alone, and pods bound through our API
 //! server in this process, by a scheduler that is in it too or by processes.
 
-#[path = "../../../../kube-sched/benches/core/alloc.rs"]
 #[expect(dead_code, reason = "what a snapshot holds is measured by the core's own benchmark")]
 mod alloc;
 mod bound;

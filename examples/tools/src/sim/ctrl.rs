@@ -1,6 +1,6 @@
 //! Days of a cluster, as they are in the tests of the controllers, of any size.
 
-#[path = "../../../../kube-ctrl/tests/it/day/mod.rs"]
+// A link, which `cargo package` follows.
 mod day;
 
 use std::ops::Range;

@@ -1,0 +1,1 @@
+../../../../../kube-sched/benches/core/alloc.rs
