@@ -113,14 +113,21 @@ async fn group() -> Option<Group> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_ends_where_there_is_no_leader() {
     let Some(mut group) = group().await else { return };
-    let store = loop {
-        match EtcdStore::open(EtcdConfig::new(&group.urls)).await {
-            Ok(store) if store.put("a", "1").await.is_ok() => break store,
-            _ => tokio::time::sleep(Duration::from_millis(50)).await,
-        }
+    // Only the member that stays is named: a client goes on to the next if the first is slow to start.
+    let watching = async || {
+        let store = EtcdStore::open(EtcdConfig::new(&group.urls[..1])).await?;
+        store.put("a", "1").await?;
+        store.watch(WatchRequest::key("a")).await
     };
-    // The first is asked; without another one it is no group any more.
-    let mut watch = store.watch(WatchRequest::key("a")).await.unwrap();
+    let mut watch = in_time(async {
+        loop {
+            match watching().await {
+                Ok(watch) => break watch,
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            }
+        }
+    })
+    .await;
     for process in &mut group.processes[1..] {
         process.kill().await.unwrap();
     }
