@@ -16,6 +16,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
 use super::EtcdConfig;
+use super::batch::batched;
 use crate::etcd::dial::{Io, Target};
 use crate::{Error, Result};
 
@@ -161,7 +162,7 @@ impl Dialer {
             match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(connection) => {
                     self.next.store(at % count, Ordering::Relaxed);
-                    return Ok(TokioIo::new(connection));
+                    return Ok(TokioIo::new(batched(connection)));
                 }
                 Err(error) => reasons.push(format!("{url}: {error}")),
             }

@@ -1,6 +1,7 @@
 //! What the store in an etcd cluster is made of: the way to one of its members, reports of progress that are true, compaction that many
 //! clients agree on, and reads that go together.
 
+mod batch;
 mod compaction;
 mod config;
 mod members;
