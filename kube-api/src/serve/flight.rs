@@ -9,6 +9,7 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
 
 use super::Failure;
+use super::gather::Gather;
 use super::pace::Pace;
 use super::seats::Seat;
 
@@ -36,7 +37,7 @@ impl Flight {
         if let Some(pace) = &pace {
             pace.step();
         }
-        Answer { pace, ends, body, flight: self }
+        Answer { pace, ends, body, gather: Gather::new(), flight: self }
     }
 
     fn count(&mut self, counts: bool) {
@@ -62,6 +63,7 @@ impl Drop for Flight {
 #[derive(Debug)]
 pub(super) struct Answer {
     body: UnsyncBoxBody<Bytes, Failure>,
+    gather: Gather<Failure>,
     flight: Flight,
     ends: bool,
     pace: Option<Arc<Pace>>,
@@ -73,11 +75,12 @@ impl Body for Answer {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
         let this = self.get_mut();
-        if this.ends {
-            this.flight.count(true);
+        if !this.ends {
+            return this.gather.poll(&mut this.body, cx);
         }
+        this.flight.count(true);
         let polled = Pin::new(&mut this.body).poll_frame(cx);
-        if this.ends && polled.is_ready() {
+        if polled.is_ready() {
             this.flight.count(false);
             if let Some(pace) = &this.pace {
                 pace.step();
@@ -87,7 +90,7 @@ impl Body for Answer {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.gather.is_empty() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {

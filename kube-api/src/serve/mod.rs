@@ -14,6 +14,7 @@ mod connection;
 mod files;
 mod flight;
 mod front_proxy;
+mod gather;
 mod pace;
 mod seats;
 mod tls;
