@@ -7,7 +7,7 @@ use k8s_openapi::{
     apimachinery::pkg::api::resource::Quantity,
 };
 
-use super::{quantity, spec};
+use super::quantity;
 use crate::seam::Resources;
 
 type Amounts = BTreeMap<String, Quantity>;
@@ -179,13 +179,14 @@ pub(crate) fn request(pod: &Pod, name: &str, read: fn(&Quantity) -> i64) -> i64 
 /// The sum over a pod's containers and sidecars, or more when an init container needs more.
 fn total(pod: &Pod, of: impl Fn(&Container) -> i64) -> i64 {
     let mut sum = kube_api_values::totals::Sum::default();
-    for container in spec::containers(pod) {
-        let wanted = of(&container.spec);
-        match container.kind {
-            spec::Kind::Init => sum.ends(wanted),
-            spec::Kind::Sidecar | spec::Kind::App => sum.stays(&wanted),
-            spec::Kind::Ephemeral => {}
+    if let Some(spec) = &pod.spec {
+        for init in spec.init_containers.iter().flatten() {
+            match init.restart_policy.as_deref() {
+                Some("Always") => sum.stays(&of(init)),
+                _ => sum.ends(of(init)),
+            }
         }
+        spec.containers.iter().for_each(|app| sum.stays(&of(app)));
     }
     sum.total()
 }

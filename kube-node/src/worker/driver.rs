@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use k8s_openapi::api::core::v1::Pod;
 use tokio::{
     sync::{Notify, mpsc, watch},
     task::JoinSet,
@@ -52,8 +52,8 @@ const AUDIT: Duration = Duration::from_secs(60);
 /// Drives one pod from its first sight to its end.
 pub(crate) struct Worker {
     context: Arc<Context>,
-    /// The pod as the API server has it, with the status that this worker last computed.
-    pod: Pod,
+    /// The pod as the API server has it, with the status that this worker last computed. While that is the server's too, it is `known` and no copy.
+    pod: Arc<Pod>,
     containers: Arc<Vec<PodContainer>>,
     vanished: Option<Timestamp>,
     ended_at: Option<Timestamp>,
@@ -62,8 +62,8 @@ pub(crate) struct Worker {
     mounted: Arc<Mounted>,
     /// Whether something that volumes show has changed since they were last mounted.
     outdated: bool,
-    /// What the API server has as status.
-    known: PodStatus,
+    /// The pod with the status that the API server has.
+    known: Arc<Pod>,
     reporting: bool,
     /// The pod's resource version when the last report was sent.
     reported_over: Option<String>,
@@ -96,12 +96,12 @@ pub(crate) enum Admission {
 }
 
 impl Worker {
-    pub(crate) fn new(context: Arc<Context>, pod: &Pod, admission: Admission) -> Self {
+    pub(crate) fn new(context: Arc<Context>, pod: Arc<Pod>, admission: Admission) -> Self {
         let (sender, verdicts) = mpsc::channel(VERDICTS);
         let mut worker = Self {
-            containers: Arc::new(containers(pod)),
-            known: pod.status.clone().unwrap_or_default(),
-            pod: pod.clone(),
+            containers: Arc::new(containers(&pod)),
+            known: Arc::clone(&pod),
+            pod,
             vanished: None,
             ended_at: None,
             observed: Observed::default(),
@@ -133,6 +133,11 @@ impl Worker {
         worker
     }
 
+    /// Ends the worker; the pod as it last heard of it.
+    pub(crate) fn into_known(self) -> Arc<Pod> {
+        self.known
+    }
+
     /// Ends a new pod that does not want to be here, or whose devices others have.
     async fn check_place(&mut self) {
         let Some(spec) = self.pod.spec.as_ref().filter(|_| self.unplaced) else { return };
@@ -151,8 +156,9 @@ impl Worker {
 
     /// Restart counts of containers that the runtime may have forgotten.
     fn remember_restarts(&mut self) {
-        let lists = [&self.known.init_container_statuses, &self.known.container_statuses];
-        for status in lists.into_iter().flatten().flatten().filter(|s| s.container_id.is_some()) {
+        let lists =
+            self.known.status.iter().flat_map(|s| [&s.init_container_statuses, &s.container_statuses]);
+        for status in lists.flatten().flatten().filter(|s| s.container_id.is_some()) {
             let count = u32::try_from(status.restart_count).unwrap_or_default();
             self.memory.restarts.insert(status.name.clone(), count);
         }
@@ -184,12 +190,12 @@ impl Worker {
 
     /// Runs until nothing of the pod is left, or until shutdown, which leaves containers as they are.
     pub(crate) async fn run(
-        mut self,
+        &mut self,
         mut latest: watch::Receiver<News>,
         poke: Arc<Notify>,
         shutdown: CancellationToken,
     ) {
-        if shutdown.run_until_cancelled(self.check_place()).await.is_none() {
+        if shutdown.run_until_cancelled(Box::pin(self.check_place())).await.is_none() {
             return;
         }
         // The first news may already be that the pod is gone.
@@ -198,7 +204,7 @@ impl Worker {
         let mut look = true;
         while !self.done {
             if look {
-                match shutdown.run_until_cancelled(self.look()).await {
+                match shutdown.run_until_cancelled(Box::pin(self.look())).await {
                     None => return,
                     Some(Ok(())) => {}
                     Some(Err(error)) => {
@@ -247,7 +253,7 @@ impl Worker {
         let running = self.observed.containers().iter().filter(|c| c.state == ContainerState::Running);
         Subject {
             context: Arc::clone(&self.context),
-            pod: Arc::new(self.pod.clone()),
+            pod: Arc::clone(&self.pod),
             containers: Arc::clone(&self.containers),
             sandbox: self.observed.ready_sandbox().cloned(),
             mounted: Arc::clone(&self.mounted),
@@ -266,7 +272,6 @@ impl Worker {
         let planned = plan(&input, wish);
         let stopped = wish != Wish::Run && self.is_stopped();
         let wanted = status::compute(&input, wish, stopped, &self.context.facts);
-        self.pod.status = Some(wanted.clone());
         let told = self.report(&subject, wanted, now);
         if !stopped {
             self.remount(&subject, now);

@@ -22,12 +22,11 @@ pub(crate) async fn serve(
 ) {
     let mut panics = None;
     loop {
-        let run = async {
-            let worker = Worker::new(Arc::clone(&context), &pod, admission.clone());
-            worker.run(latest.clone(), Arc::clone(&poke), shutdown.clone()).await;
-        };
+        let mut worker = Worker::new(Arc::clone(&context), pod, admission.clone());
+        let run = worker.run(latest.clone(), Arc::clone(&poke), shutdown.clone());
         // The worker goes with all that it knew, and what it shares is whole between any two of its steps.
         let Err(panic) = AssertUnwindSafe(run).catch_unwind().await else { return };
+        pod = worker.into_known();
         let next = Backoff::next(panics.as_ref(), context.clock.now());
         let (name, wait) = (pod_ref(&pod), next.delay.unsigned_abs());
         tracing::error!(pod = %name, panic = in_words(&*panic), ?wait, "a pod's worker panicked and will be started again");

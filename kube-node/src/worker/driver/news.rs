@@ -29,7 +29,7 @@ impl Worker {
             Latest::Gone(at) => {
                 self.vanished.get_or_insert(at);
             }
-            Latest::Pod(pod) => self.accept(&pod),
+            Latest::Pod(pod) => self.accept(pod),
         }
         self.hear_refusal(news.refusal);
         // It may have ended by itself meanwhile.
@@ -43,60 +43,56 @@ impl Worker {
     fn accept_answer(&mut self, mut answer: Pod) {
         answer.metadata.managed_fields = None;
         match answer.metadata.generation == self.pod.metadata.generation {
-            true => self.accept(&Pod { spec: self.pod.spec.clone(), ..answer }),
-            // The watch may have told of later changes before.
-            false if version(&answer) < version(&self.pod) => {}
+            // The watch has told of this, or of later changes, before.
+            _ if version(&answer).is_some() && version(&answer) <= version(&self.pod) => {}
+            true => self.accept(Arc::new(Pod { spec: self.pod.spec.clone(), ..answer })),
             false => {
-                self.pod.metadata.resource_version = answer.metadata.resource_version;
-                self.known = answer.status.unwrap_or_default();
+                Arc::make_mut(&mut self.pod).metadata.resource_version = answer.metadata.resource_version;
+                self.known = Arc::new(Pod { status: answer.status, ..Pod::clone(&self.pod) });
             }
         }
     }
 
-    fn accept(&mut self, pod: &Pod) {
+    fn accept(&mut self, pod: Arc<Pod>) {
         // The answer to a report about a static pod is its mirror, of which only the status counts.
-        let own = is_mirror(pod).then(|| with_status_of(&self.pod, Some(pod)));
-        let pod = own.as_ref().unwrap_or(pod);
+        let pod = if is_mirror(&pod) { Arc::new(with_status_of(&self.pod, Some(&pod))) } else { pod };
         // The answer to a status patch may overtake the watch.
-        if let (Some(new), Some(old)) = (version(pod), version(&self.pod))
+        if let (Some(new), Some(old)) = (version(&pod), version(&self.pod))
             && new < old
         {
             return;
         }
-        self.known = pod.status.clone().unwrap_or_default();
-        let own = self.pod.status.take();
         let respec = self.pod.spec != pod.spec;
         let (old, new) = (&self.pod.metadata, &pod.metadata);
         let relabelled = (&old.labels, &old.annotations) != (&new.labels, &new.annotations);
-        self.outdated |= (respec || relabelled) && shows_pod(pod);
-        self.pod = pod.clone();
-        self.pod.status = Some(overlay(self.known.clone(), own));
-        self.believe_end();
+        self.outdated |= (respec || relabelled) && shows_pod(&pod);
+        let mut status = overlay(pod.status.clone().unwrap_or_default(), self.pod.status.clone());
+        believe_end(&pod, &mut status);
+        (self.pod, self.known) = (Arc::clone(&pod), pod);
+        self.set_status(status);
         if respec {
             self.containers = Arc::new(containers(&self.pod));
             self.memory.problems.clear();
         }
     }
 
-    /// Others may say that a pod is over, as when its node was taken for lost. Then it is, and what runs of it ends. Of a static pod the API server
-    /// may only know how it ended before the machine was started again.
-    fn believe_end(&mut self) {
-        let is_over = |status: &PodStatus| matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
-        if !is_over(&self.known) || is_static(&self.pod) {
-            return;
-        }
-        if let Some(own) = self.pod.status.as_mut().filter(|own| !is_over(own)) {
-            own.phase.clone_from(&self.known.phase);
-            own.reason.clone_from(&self.known.reason);
-            own.message.clone_from(&self.known.message);
+    /// A decoded pod takes 10 KB and more, so it is copied only for a status that the API server does not have.
+    fn set_status(&mut self, status: PodStatus) {
+        if self.known.status.as_ref() == Some(&status) {
+            self.pod = Arc::clone(&self.known);
+        } else if self.pod.status.as_ref() != Some(&status) {
+            Arc::make_mut(&mut self.pod).status = Some(status);
         }
     }
 
-    /// Sends the status when it differs; true when the API server has it.
+    /// Takes a status as the pod's, and sends it when it differs; true when the API server has it.
     pub(super) fn report(&mut self, subject: &Subject, wanted: PodStatus, now: Timestamp) -> bool {
+        let known = self.known.status.clone().unwrap_or_default();
+        let is_told = known == wanted || difference(&known, &wanted).is_none();
+        self.set_status(wanted.clone());
         // A static pod without a mirror has nowhere to be told of; its name may be another pod's.
         let unseen = is_static(&self.pod) && self.pod.metadata.resource_version.is_none();
-        if unseen || self.vanished.is_some() || difference(&self.known, &wanted).is_none() {
+        if unseen || self.vanished.is_some() || is_told {
             return !self.reporting;
         }
         if self.reporting || self.report_after.is_some_and(|at| at > now) {
@@ -104,7 +100,7 @@ impl Worker {
         }
         self.reporting = true;
         self.reported_over.clone_from(&self.pod.metadata.resource_version);
-        let (subject, known) = (subject.clone(), self.known.clone());
+        let subject = subject.clone();
         self.ops.spawn(async move { (None, send_status(subject, known, wanted).await) });
         false
     }
@@ -127,6 +123,18 @@ impl Worker {
                 self.report_after = Some(now + RETRY);
             }
         }
+    }
+}
+
+/// Others may say that a pod is over, as when its node was taken for lost. Then it is, and what runs of it ends. Of a static pod the API server
+/// may only know how it ended before the machine was started again.
+fn believe_end(known: &Pod, own: &mut PodStatus) {
+    let is_over = |status: &PodStatus| matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+    let told = known.status.as_ref().filter(|told| is_over(told) && !is_over(own) && !is_static(known));
+    if let Some(told) = told {
+        own.phase.clone_from(&told.phase);
+        own.reason.clone_from(&told.reason);
+        own.message.clone_from(&told.message);
     }
 }
 
