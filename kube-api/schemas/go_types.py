@@ -16,10 +16,10 @@ TAG = re.compile(r'(json|protobuf):"([^"]*)"')
 
 
 class Field:
-    """One field: its Go type, its JSON name with options, and its protobuf number if it has one."""
+    """One field: its Go type, its JSON name with options, and its protobuf number if it has one, and the feature gates that its comment names."""
 
-    def __init__(self, go, tags):
-        self.go = go
+    def __init__(self, go, tags, gates):
+        self.go, self.gates = go, gates
         self.name, *self.options = tags["json"].split(",")
         number = re.search(r",(\d+),", tags.get("protobuf", ""))
         self.number = number and number[1]
@@ -51,7 +51,7 @@ def read(source):
 
 
 def structs(path, package, types):
-    current = None
+    current, gates = None, []
     for line in path.read_text().splitlines():
         if start := re.match(r"^(?:type\s+|\t)(\w+) struct \{", line):
             current = types.setdefault(f"{package}.{start[1]}", [])
@@ -59,10 +59,13 @@ def structs(path, package, types):
             types[f"{package}.{same[1]}"] = f"{package.rsplit('.', 1)[0]}.v1.{same[2]}"
         elif line.startswith("}"):
             current = None
+        elif current is not None and (named := re.match(r"\s*// \+featureGate=(\S+)", line)):
+            gates += named[1].split(",")
         elif current is not None and (field := FIELD.match(line)):
             tags = dict(TAG.findall(field[3]))
             if "json" in tags:
-                current.append(Field(field[2], tags))
+                current.append(Field(field[2], tags, gates))
+            gates = []
 
 
 def flat(types, name):

@@ -8,6 +8,7 @@ use ipnet::{IpNet, Ipv4Net};
 
 use crate::clock::Clock;
 use crate::error::{Error, Result};
+use crate::gates::FeatureGates;
 
 /// Settings of an [`crate::ApiServer`].
 #[derive(Debug, Clone)]
@@ -60,6 +61,8 @@ pub struct Config {
     pub dial_endpoints: bool,
     /// Whether objects can be had and sent as CBOR, too, which is an alpha feature of Kubernetes (`CBORServingAndStorage`). Default: no.
     pub cbor: bool,
+    /// Which fields that are not stable are kept. Default: about as upstream, see [`FeatureGates`].
+    pub feature_gates: FeatureGates,
     /// The clock that timestamps come from. Default: the system's.
     pub clock: Clock,
     /// Seed of generated names; uids too. Default: random.
@@ -92,6 +95,7 @@ impl Default for Config {
             node_address_types: ["InternalIP", "Hostname", "ExternalIP"].map(str::to_owned).into(),
             dial_endpoints: false,
             cbor: false,
+            feature_gates: FeatureGates::default(),
             clock: Clock::system(),
             seed: None,
         }

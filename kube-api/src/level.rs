@@ -6,6 +6,8 @@ macro_rules! level {
         pub(crate) const VERSION: &str = concat!("v1.", $minor, ".0");
         pub(crate) const STRUCTURE: &str = include_str!(concat!("../schemas/v1.", $minor, "/structure.txt"));
         pub(crate) const PROTOBUF: &str = include_str!(concat!("../schemas/v1.", $minor, "/protobuf.txt"));
+        pub(crate) const DEFAULTS: &str = include_str!(concat!("../schemas/v1.", $minor, "/defaults.txt"));
+        pub(crate) const GATES: &str = include_str!(concat!("../schemas/v1.", $minor, "/gates.txt"));
         pub(crate) const ROLES: &str = include_str!(concat!("../schemas/v1.", $minor, "/roles.txt"));
         pub(crate) const DESCRIPTIONS: &[u8] =
             include_bytes!(concat!("../schemas/v1.", $minor, "/descriptions.z"));

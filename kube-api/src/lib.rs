@@ -54,8 +54,8 @@
 //!   needs a proxy for Services, or [`Config::dial_endpoints`].
 //! - Of kinds that are not stable there are `MutatingAdmissionPolicy` with its binding (`v1beta1`) and
 //!   `Workload` (`v1alpha1`), which are on, and `StorageVersionMigration` (`v1beta1`), which is off:
-//!   [`kinds::Kinds::configured`]. There are no feature gates: fields that a stock server drops while their gate is off
-//!   are kept.
+//!   [`kinds::Kinds::configured`]. [`FeatureGates`] decide about fields alone: a gate that only loosens a check upstream,
+//!   as `HPAScaleToZero`, is not there, and a kind needs no gate.
 //! - Where a hundred or more watchers want the same changes, those that follow each other closely are sent together,
 //!   up to 20 µs for each watcher later, and 200 ms at most.
 //! - Servers have no Lease that names them, and tables are `meta.k8s.io/v1` alone; a `Scale` has none.
@@ -84,9 +84,9 @@
 //! # A write's way
 //! Every write takes the same steps, whatever part of an object it is about: the body is of the kind that the
 //! address names (and need not say so), it has the shape of that kind ([`schema`]), defaults are filled in,
-//! [`admission`] may change it, what the write may not touch is restored, and then the object is validated,
-//! admission may refuse it, addresses and ports are allocated, and it is stored if nobody was faster. So what
-//! is stored has the types that clients expect, zeros are left out or written as upstream does, and texts
+//! [`admission`] may change it, the fields of [`FeatureGates`] that are off go, what the write may not touch is
+//! restored, and then the object is validated, admission may refuse it, addresses and ports are allocated, and it
+//! is stored if nobody was faster. So what is stored has the types that clients expect, zeros are left out or written as upstream does, and texts
 //! that mean the same are the same object: an edit that only spells things differently replaces no pod.
 //!
 //! Every write also notes who owns the fields that it changes (`managedFields`), as upstream does, and so
@@ -104,7 +104,8 @@
 //!   `server::call`; `flow` says who
 //!   is next when there are too many; `registry` is the one generic path of all verbs and kinds over the store;
 //!   `cache` is the watch cache, and `encode` writes answers in the format that the client reads.
-//! - `level` names the minor version of Kubernetes, whose tables are a folder of `schemas/`.
+//! - `level` names the minor version of Kubernetes, whose tables are a folder of `schemas/`; `gates` reads that of
+//!   feature gates.
 //! - `catalog` is what is served at the moment, and [`kinds`] the table of built-in kinds; `custom` makes kinds
 //!   of definitions, [`convert`] is how versions are rewritten that only a webhook knows, and `rules` has what
 //!   definitions demand in CEL; `aggregate` is about APIs that others answer for.
@@ -138,6 +139,7 @@ pub mod encrypt;
 mod error;
 pub mod field;
 mod flow;
+mod gates;
 pub mod kinds;
 mod level;
 mod metrics;
@@ -170,5 +172,6 @@ pub use body::Body;
 pub use clock::Clock;
 pub use config::Config;
 pub use error::{Error, FieldConflict, Result, Target};
+pub use gates::FeatureGates;
 pub use kube_api_values::quantity;
 pub use server::{ApiServer, AsUser, Builder, ResponseFuture};

@@ -97,6 +97,7 @@ impl Registry {
                 None => clear_meta(&mut object, key),
             }
         }
+        self.dropped.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
         Form::of(kind).invalid(&subject.name, kind.validate(&object))?;
         self.check(&review, Some(&object), None).await?;

@@ -43,6 +43,7 @@ use crate::custom;
 use crate::encode::Frames;
 use crate::encrypt::EncryptedStore;
 use crate::error::{Error, Result, Target};
+use crate::gates::Dropped;
 use crate::kinds::{Kind, Kinds};
 use crate::object;
 
@@ -69,6 +70,7 @@ pub(crate) struct Registry {
     pub(crate) reviews: Reviews,
     /// What is served, which may change at any time: a call looks once and goes on with what it saw.
     pub(crate) served: Served,
+    dropped: Dropped,
     known: known::Known,
     turns: charge::Turns,
     random: Mutex<fastrand::Rng>,
@@ -115,6 +117,7 @@ impl Registry {
         let stop = CancellationToken::new();
         Self {
             pool: Pool::new(&config),
+            dropped: Dropped::new(&config.feature_gates),
             known: known::Known::default(),
             turns: charge::Turns::default(),
             random: Mutex::new(config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed)),

@@ -117,6 +117,7 @@ impl Registry {
         };
         let review = Review::new(Operation::Update, subject, options.dry_run);
         self.admit(&review, &mut object, Some(&current)).await?;
+        self.dropped.apply(&kind.schema, &mut object, Some(&current));
         part.prepare(kind, &mut object, &current);
         Form::of(kind).invalid(&subject.name, part.validate(kind, &object, &current))?;
         self.check(&review, Some(&object), Some(&current)).await?;

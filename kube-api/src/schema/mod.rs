@@ -9,11 +9,12 @@
 //! upstream does, so that two texts which mean the same are stored as one.
 //!
 //! # Making the table again
-//! Three scripts in `kube-api/schemas` write the embedded files for another release of Kubernetes, and explain their formats:
+//! Scripts in `kube-api/schemas` write the embedded files for another release of Kubernetes, and explain their formats:
 //! `generate.py` the definitions and descriptions, from the JSON schemas of the release and its source tree;
-//! `generate_protobuf.py` the messages of protobuf, from the source tree; `go_types.py` reads upstream's types for both.
-//! The tree needs `api/openapi-spec`, and in `staging/src/k8s.io` the folders `api`, `apimachinery`, `apiextensions-apiserver` and
-//! `kube-aggregator`.
+//! `generate_protobuf.py` the messages of protobuf, and `generate_gates.py` the feature gates, from the source tree;
+//! `go_types.py` reads upstream's types for all. The tree needs `api/openapi-spec`, `test/compatibility_lifecycle`,
+//! and in `staging/src/k8s.io` the folders `api`, `apimachinery`, `apiextensions-apiserver` and
+//! `kube-aggregator`. Upstream has its defaults and roles as code, so `defaults.txt` and `roles.txt` are copied and edited.
 
 mod builtin;
 mod check;

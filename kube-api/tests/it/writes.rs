@@ -184,3 +184,21 @@ async fn deletions_take_what_they_are_told_seriously() {
         .ok();
     assert_eq!(admin.get(&pod).await.code, 404);
 }
+
+#[tokio::test]
+async fn the_fields_of_a_gate_that_is_off_are_dropped_unless_an_object_has_them() {
+    const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/default/leases";
+    let lease =
+        |name: &str| json!({"metadata": {"name": name}, "spec": {"strategy": "OldestEmulationVersion"}});
+    let (store, mut config) =
+        (std::sync::Arc::new(kube_store::MemoryStore::new()), kube_api::Config::default());
+    config.feature_gates.set("CoordinatedLeaderElection", true).unwrap();
+    let on = Admin::over(store.clone(), config).await;
+    assert_eq!(on.post(LEASES, lease("old")).await.ok()["spec"], lease("old")["spec"]);
+    let off = Admin::over(store, kube_api::Config::default()).await;
+    assert_eq!(off.post(LEASES, lease("new")).await.ok()["spec"], json!({}));
+    for (name, kept) in [("new", json!({})), ("old", lease("old")["spec"].take())] {
+        let patched = off.patch(&format!("{LEASES}/{name}"), "merge-patch", lease(name)).await;
+        assert_eq!(patched.ok()["spec"], kept, "{name}");
+    }
+}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use clap::Args;
 use examples::{Failure, stock_flags};
 use kube_api::kinds::Kinds;
+use kube_api::{Config, FeatureGates};
 
 const CBOR: &str = "CBORServingAndStorage";
 
@@ -14,7 +15,8 @@ pub(crate) struct FeatureFlags {
     /// Turns APIs on or off: storagemigration.k8s.io/v1beta1=true, batch/v1/cronjobs=false, api/alpha=false.
     #[arg(long, value_delimiter = ',', value_name = "SETTINGS")]
     runtime_config: Vec<String>,
-    /// CBORServingAndStorage=true serves CBOR. Other gates have no effect: kinds need only --runtime-config.
+    /// Which fields that are not stable are kept, as ContainerStopSignals=true; CBORServingAndStorage=true serves CBOR. Kinds need only
+    /// --runtime-config.
     #[arg(long, value_delimiter = ',', value_name = "GATES")]
     feature_gates: Vec<String>,
 }
@@ -24,7 +26,13 @@ impl FeatureFlags {
         Ok(Arc::new(Kinds::configured(self.runtime_config.iter().map(String::as_str))?))
     }
 
-    pub(crate) fn cbor(&self) -> Result<bool, Failure> {
-        Ok(stock_flags::gates(&self.feature_gates, &[CBOR])?.get(CBOR) == Some(&true))
+    /// The default settings with these features.
+    pub(crate) fn config(&self) -> Result<Config, Failure> {
+        let mut feature_gates = FeatureGates::default();
+        let known: Vec<_> = feature_gates.names().chain([CBOR]).collect();
+        let mut given = stock_flags::gates(&self.feature_gates, &known)?;
+        let cbor = given.remove(CBOR).unwrap_or_default();
+        given.iter().try_for_each(|(name, is_on)| feature_gates.set(name, *is_on))?;
+        Ok(Config { cbor, feature_gates, ..Config::default() })
     }
 }

@@ -196,7 +196,6 @@ impl Flags {
             service_cidr,
             secondary_service_cidr: self.service_cluster_ip_range.get(1).copied(),
             dial_endpoints: self.enable_aggregator_routing,
-            cbor: self.features.cbor()?,
             advertise_address: self.advertise_address.unwrap_or_else(machine::node_ip),
             advertise_port: self.secure_port,
             issuer: self.users.issuer(),
@@ -209,7 +208,7 @@ impl Flags {
             event_ttl: self.event_ttl.unsigned_abs(),
             node_ports: self.service_node_port_range.clone(),
             node_address_types: self.kubelet_preferred_address_types.clone(),
-            ..Config::default()
+            ..self.features.config()?
         })
     }
 

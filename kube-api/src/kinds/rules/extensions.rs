@@ -6,64 +6,6 @@ use super::{Rules, object_at};
 use crate::kinds::validate::allocation::forget_released;
 use crate::kinds::validate::path::Reach;
 
-const WEBHOOKS: &str = r#"
-    webhooks[].failurePolicy = "Fail"
-    webhooks[].matchPolicy = "Equivalent"
-    webhooks[].{namespaceSelector,objectSelector} = {}
-    webhooks[].timeoutSeconds = 10
-    webhooks[].rules[].scope = "*"
-    webhooks[].clientConfig.service.port = 443
-"#;
-
-const MUTATING: &str = r#"
-    webhooks[].failurePolicy = "Fail"
-    webhooks[].matchPolicy = "Equivalent"
-    webhooks[].{namespaceSelector,objectSelector} = {}
-    webhooks[].timeoutSeconds = 10
-    webhooks[].reinvocationPolicy = "Never"
-    webhooks[].rules[].scope = "*"
-    webhooks[].clientConfig.service.port = 443
-"#;
-
-const POLICY: &str = r#"
-    spec!.failurePolicy = "Fail"
-    spec.matchConstraints.matchPolicy = "Equivalent"
-    spec.matchConstraints.{namespaceSelector,objectSelector} = {}
-    spec.matchConstraints.{resourceRules,excludeResourceRules}[].scope = "*"
-"#;
-
-const BINDING: &str = r#"
-    spec.matchResources.matchPolicy = "Equivalent"
-    spec.matchResources.{namespaceSelector,objectSelector} = {}
-    spec.matchResources.{resourceRules,excludeResourceRules}[].scope = "*"
-"#;
-
-const PRIORITY_LEVEL: &str = r#"
-    spec.exempt.{nominalConcurrencyShares,lendablePercent} = 0
-    spec.limited.nominalConcurrencyShares = 30
-    spec.limited.lendablePercent = 0
-    spec.limited.limitResponse.queuing.handSize ~= 8
-    spec.limited.limitResponse.queuing.queues ~= 64
-    spec.limited.limitResponse.queuing.queueLengthLimit ~= 50
-"#;
-
-/// The plain defaults of these kinds; empty for all others.
-pub(super) fn defaults(group: &str, kind: &str) -> &'static str {
-    match (group, kind) {
-        ("admissionregistration.k8s.io", "MutatingWebhookConfiguration") => MUTATING,
-        ("admissionregistration.k8s.io", "ValidatingWebhookConfiguration") => WEBHOOKS,
-        ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy" | "MutatingAdmissionPolicy") => POLICY,
-        (
-            "admissionregistration.k8s.io",
-            "ValidatingAdmissionPolicyBinding" | "MutatingAdmissionPolicyBinding",
-        ) => BINDING,
-        ("flowcontrol.apiserver.k8s.io", "FlowSchema") => "spec!.matchingPrecedence ~= 1000",
-        ("flowcontrol.apiserver.k8s.io", "PriorityLevelConfiguration") => PRIORITY_LEVEL,
-        ("apiregistration.k8s.io", "APIService") => "spec.service.port = 443",
-        _ => "",
-    }
-}
-
 /// What these kinds have beyond their lines in the tables.
 pub(super) fn own(group: &str, kind: &str) -> Option<Rules> {
     Some(match (group, kind) {

@@ -13,7 +13,6 @@ mod pod;
 mod reference;
 mod service;
 mod stored;
-mod tables;
 mod tidy;
 mod warnings;
 mod workload;
@@ -167,7 +166,7 @@ impl Strategy for Rules {
 
 /// The strategy of a built-in kind.
 pub(super) fn strategy(group: &str, kind: &str) -> Arc<dyn Strategy> {
-    let (defaults, checks) = (tables::defaults(group, kind), Table::builtin(group, kind));
+    let (defaults, checks) = (Defaults::of(&format!("{group}/{kind}")), Table::builtin(group, kind));
     let (lifecycle, versions) = (lifecycle::lifecycle(group, kind), convert::versions(group, kind));
     let rules = Rules { tidy: tidy::lines(group, kind), ..own(group, kind).unwrap_or(Rules::NONE) };
     let schema = if rules.pods.is_empty() { None } else { schema_of(group, kind) };

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::defaults::Defaults;
 use super::reference::is_latest;
-use super::{Rules, app_armor, label_keys, list, tables, tidy, warnings};
+use super::{Rules, app_armor, label_keys, list, tidy, warnings};
 use crate::admission::totals::{is_shared, of_containers};
 use crate::kinds::validate::path::Reach;
 use crate::quantity::Quantity;
 
-static SPEC: LazyLock<Defaults> = LazyLock::new(|| Defaults::parse(tables::POD_SPEC));
+static SPEC: LazyLock<Defaults> = LazyLock::new(|| Defaults::of("PodSpec"));
 
 /// Every list of containers in a pod's specification.
 pub(super) const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];

@@ -43,7 +43,6 @@ pub(super) fn lines(group: &str, kind: &str) -> &'static [Line] {
         ("", "ServiceAccount") => &[(&["secrets"], Keep("name"))],
         // Defaults fill in the right ones.
         ("apps", "StatefulSet") => &[(&["spec", "volumeClaimTemplates"], Omit(&["apiVersion", "kind"]))],
-        ("coordination.k8s.io", "Lease") => &[(&["spec"], Omit(&["strategy", "preferredHolder"]))],
         ("discovery.k8s.io", "EndpointSlice") => &[(&["endpoints"], Omit(&["deprecatedTopology"]))],
         _ => &[],
     }

@@ -1,0 +1,41 @@
+//! Reads a line of the table.
+
+use super::{Fill, Step};
+
+/// Writes out the alternatives of the first braces, and then those of the next.
+pub(super) fn expand(line: &str) -> Vec<String> {
+    let parts =
+        line.split_once('{').and_then(|(a, rest)| rest.split_once('}').map(|(names, b)| (a, names, b)));
+    match parts {
+        Some((before, names, after)) if !before.contains("= ") => {
+            names.split(',').flat_map(|name| expand(&format!("{before}{name}{after}"))).collect()
+        }
+        _ => vec![line.to_owned()],
+    }
+}
+
+pub(super) fn rule(line: &str) -> Option<(Vec<Step>, Fill)> {
+    let (path, value) = line.split_once("= ")?;
+    let (path, zero_is_unset) = path.strip_suffix('~').map_or((path, false), |path| (path, true));
+    let path = path.trim();
+    let (steps, field) = path.rsplit_once('.').unwrap_or(("", path));
+    let value = serde_json::from_str(value.trim()).ok()?;
+    let steps = steps.split('.').filter(|s| !s.is_empty()).flat_map(step).collect();
+    Some((steps, Fill { field: field.to_owned(), value, zero_is_unset }))
+}
+
+fn step(text: &str) -> Vec<Step> {
+    let (name, condition) = match text.split_once('(') {
+        Some((name, condition)) => (name, condition.strip_suffix(')').and_then(|c| c.split_once('='))),
+        None => (text, None),
+    };
+    let mut steps = Vec::new();
+    match (name.strip_suffix("[]"), name.strip_suffix('!')) {
+        (Some(list), _) => steps.push(Step::Each(list.to_owned())),
+        (_, Some(object)) => steps.push(Step::Make(object.to_owned())),
+        _ if name.is_empty() => {}
+        _ => steps.push(Step::Into(name.to_owned())),
+    }
+    steps.extend(condition.map(|(field, value)| Step::Where(field.to_owned(), value.to_owned())));
+    steps
+}
