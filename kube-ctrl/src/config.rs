@@ -1,6 +1,7 @@
 //! What the caller decides.
 
 use crate::controllers::ROWS;
+use crate::horizontalpodautoscaler::AutoscalingConfig;
 use crate::upstream::renamed;
 use crate::{Clock, Error, Result};
 use std::time::Duration;
@@ -55,6 +56,10 @@ pub struct Config {
     pub node_monitor_period: Duration,
     /// How many ended pods are kept before the oldest are deleted; 0 keeps all. Default: 12500.
     pub terminated_pod_threshold: usize,
+    /// What holds for all HorizontalPodAutoscalers. Default: as upstream.
+    pub autoscaling: AutoscalingConfig,
+    /// The image whose `find` empties volumes with the reclaim policy `Recycle`. Default: Debian, as upstream.
+    pub recycler_image: String,
     /// How many keys may wait in one controller's queue. Where there are more, everything is looked at again. Default: 100000.
     pub queue_capacity: usize,
     /// The wall clock. Default: the machine's time at the moment of the call, moving with tokio's clock.
@@ -76,6 +81,8 @@ impl Default for Config {
             node_monitor_grace: Duration::from_secs(40),
             node_monitor_period: Duration::from_secs(5),
             terminated_pod_threshold: 12_500,
+            autoscaling: AutoscalingConfig::default(),
+            recycler_image: crate::persistentvolume::RECYCLER_IMAGE.into(),
             queue_capacity: 100_000,
             clock: Clock::system(),
             seed: 0,
@@ -103,6 +110,7 @@ impl Config {
         if !(1..=1000).contains(&self.max_endpoints_per_slice) {
             return Err(Error::Config("a slice must have room for 1 to 1000 endpoints"));
         }
+        self.autoscaling.validate()?;
         crate::nodeipam::Pool::all(self).map(|_| ())
     }
 

@@ -70,7 +70,8 @@ pub(crate) const ROWS: &[Row] = &[
     }),
     row("persistentvolume-binder-controller", |s| {
         s.add(persistentvolume::ClaimBinder::new)?;
-        s.add(persistentvolume::VolumeBinder::new)
+        s.add(persistentvolume::VolumeBinder::new)?;
+        s.add_with(persistentvolume::Recycler::new)
     }),
     row("persistentvolume-expander-controller", |s| s.add(volumeexpansion::VolumeExpansionController::new)),
     row("ephemeral-volume-controller", |s| s.add(ephemeralvolume::EphemeralVolumeController::new)),
@@ -91,8 +92,8 @@ pub(crate) const ROWS: &[Row] = &[
     }),
     row("certificatesigningrequest-approving-controller", |s| s.add(certificates::CsrApprover::new)),
     row("certificatesigningrequest-signing-controller", |s| {
-        let signer = s.signer.clone();
-        s.add_with(|informers, config| certificates::CsrSigner::new(informers, signer, config.clock))
+        let signers = s.signers.clone();
+        s.add_with(|informers, config| certificates::CsrSigner::over(informers, signers, config.clock))
     }),
     row("certificatesigningrequest-cleaner-controller", |s| s.add(certificates::CsrCleaner::new)),
     row("bootstrap-signer-controller", |s| {

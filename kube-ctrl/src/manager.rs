@@ -1,11 +1,12 @@
 //! Runs the configured controllers.
 
-use crate::certificates::Authority;
+use crate::certificates::{Authority, SIGNERS};
 use crate::nodelifecycle::EvictionRates;
 use crate::runner::{Executor, Informers, Queue, Reconcile, Recorder, Wiring, Worker};
-use crate::{Config, Metrics, Result, upstream};
+use crate::{Config, Error, Metrics, Result, upstream};
 use futures::future::{BoxFuture, join_all};
 use kube::Client;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -19,7 +20,7 @@ use tokio_util::task::TaskTracker;
 pub struct ControllerManager {
     client: Client,
     config: Config,
-    signer: Option<Authority>,
+    signers: BTreeMap<String, Authority>,
     eviction_rates: EvictionRates,
     accounts: Option<Accounts>,
     metrics: Metrics,
@@ -43,7 +44,7 @@ type StartWorkers = Box<dyn FnOnce(&TaskTracker, &CancellationToken) + Send>;
 /// What is needed to start a controller.
 pub(crate) struct Starter {
     pub(crate) config: Config,
-    pub(crate) signer: Option<Authority>,
+    pub(crate) signers: BTreeMap<String, Authority>,
     pub(crate) eviction_rates: EvictionRates,
     pub(crate) informers: Arc<Informers>,
     pub(crate) tasks: TaskTracker,
@@ -71,10 +72,10 @@ struct Waiting {
 impl ControllerManager {
     /// A manager that speaks to the cluster through `client`.
     pub fn new(client: Client, config: Config) -> Self {
-        let (signer, eviction_rates) = (None, EvictionRates::default());
+        let (signers, eviction_rates) = (BTreeMap::new(), EvictionRates::default());
         let (accounts, metrics) = (None, Metrics::default());
         let ready = watch::channel(false).0;
-        Self { client, config, signer, eviction_rates, accounts, metrics, ready, guests: Vec::new() }
+        Self { client, config, signers, eviction_rates, accounts, metrics, ready, guests: Vec::new() }
     }
 
     /// Lets each controller act as the service account that upstream's has, so that it may do what its role says and no more. `client_of`
@@ -94,7 +95,19 @@ impl ControllerManager {
     /// Signs certificates that were asked for and approved. Without an authority they are left to others.
     #[must_use]
     pub fn signing(self, authority: Authority) -> Self {
-        Self { signer: Some(authority), ..self }
+        Self { signers: SIGNERS.map(|name| (name.to_owned(), authority.clone())).into(), ..self }
+    }
+
+    /// The same for one signer, such as `kubernetes.io/kubelet-serving`.
+    ///
+    /// # Errors
+    /// [`Error::Config`] if it is none of the four that Kubernetes itself stands for.
+    pub fn signing_for(mut self, signer: &str, authority: Authority) -> Result<Self> {
+        if !SIGNERS.contains(&signer) {
+            return Err(Error::Config("the signer is none of Kubernetes' own"));
+        }
+        self.signers.insert(signer.to_owned(), authority);
+        Ok(self)
     }
 
     /// Drives pods from failing nodes at these rates.
@@ -146,7 +159,7 @@ impl ControllerManager {
         let mut starter = Starter {
             informers: Arc::new(Informers::lean(self.client, self.config.seed)),
             config: self.config.clone(),
-            signer: self.signer,
+            signers: self.signers,
             eviction_rates: self.eviction_rates,
             tasks: tasks.clone(),
             shutdown: shutdown.clone(),

@@ -2,7 +2,7 @@
 //!
 //! Requests of nodes for client certificates are approved if the API server says that the requester may have one; those for serving
 //! certificates if a [`ServingApprover`] runs; all others wait for a person or another controller. Approved ones are signed with the
-//! cluster's [`Authority`], if there is one, for the four signers that Kubernetes itself stands for.
+//! cluster's [`Authority`], if there is one, for the four signers that Kubernetes itself stands for; each of them may have its own.
 
 mod authority;
 mod cleaner;
@@ -24,7 +24,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};
 use request::{CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY, Request};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The signers that Kubernetes itself stands for.
+pub(crate) const SIGNERS: [&str; 4] = [KUBELET_CLIENT, KUBELET_SERVING, CLIENT, LEGACY];
 
 /// The controller `certificatesigningrequest-approving-controller`.
 #[derive(Debug)]
@@ -37,7 +41,8 @@ pub struct CsrApprover {
 #[derive(Debug)]
 pub struct CsrSigner {
     requests: Informer<Csr>,
-    authority: Option<Authority>,
+    /// By the name of the signer.
+    authorities: BTreeMap<String, Authority>,
     clock: Clock,
 }
 
@@ -146,7 +151,16 @@ impl Reconcile for CsrApprover {
 impl CsrSigner {
     /// A controller that signs with this authority. Without an authority it leaves all requests to others.
     pub fn new(informers: &Arc<Informers>, authority: Option<Authority>, clock: Clock) -> Self {
-        Self { requests: informers.get(), authority, clock }
+        let for_all = |authority: Authority| SIGNERS.map(|name| (name.to_owned(), authority.clone()));
+        Self::over(informers, authority.into_iter().flat_map(for_all).collect(), clock)
+    }
+
+    pub(crate) fn over(
+        informers: &Arc<Informers>,
+        authorities: BTreeMap<String, Authority>,
+        clock: Clock,
+    ) -> Self {
+        Self { requests: informers.get(), authorities, clock }
     }
 }
 
@@ -164,13 +178,11 @@ impl Reconcile for CsrSigner {
     /// Signs, too: two signatures of the same are never the same.
     async fn observe(&self, key: &Key) -> Result<Option<Answer>> {
         let approved = |request: &Arc<Csr>| {
-            let known = [KUBELET_CLIENT, KUBELET_SERVING, CLIENT, LEGACY]
-                .contains(&request.spec.signer_name.as_str());
             let open = !has_certificate(request) && !is(request, "Denied") && !is(request, "Failed");
-            known && open && is(request, "Approved")
+            open && is(request, "Approved")
         };
-        let Some(authority) = &self.authority else { return Ok(None) };
         let Some(request) = self.requests.get(key).filter(approved) else { return Ok(None) };
+        let Some(authority) = self.authorities.get(&request.spec.signer_name) else { return Ok(None) };
         let now = self.clock.now();
         let status = match authority.answer(&request, now) {
             Ok(pem) => json!({"certificate": ByteString(pem.into_bytes())}),

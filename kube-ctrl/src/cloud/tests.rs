@@ -147,7 +147,8 @@ fn a_service_tells_how_its_load_balancer_is() {
     assert_eq!(told(ready(Err(CloudError::Failed("no money".into())))), (vec![json!(failure)], Some(retry)));
     assert_eq!(told(ready(Err(CloudError::Elsewhere))), (vec![], None));
     let removed = service::View::Removed { service: service.clone(), answer: Ok(()), retry };
-    assert_eq!(told(removed).0, [json!({"loadBalancer": null}), json!("Deleted load balancer"), json!([])]);
+    let [deleting, deleted] = ["Deleting", "Deleted"].map(|word| json!(format!("{word} load balancer")));
+    assert_eq!(told(removed).0, [deleting, json!({"loadBalancer": null}), deleted, json!([])]);
 }
 
 #[tokio::test]

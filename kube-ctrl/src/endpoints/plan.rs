@@ -1,7 +1,7 @@
 //! The Endpoints object a service should have.
 
 use super::View;
-use crate::runner::{Action, Delete, Plan, Target};
+use crate::runner::{Action, Announce, Delete, Key, Plan, Target, reference};
 use crate::{backends, pods};
 use k8s_openapi::api::core::v1::{
     EndpointAddress, EndpointPort, EndpointSubset, Endpoints, ObjectReference, Pod, Service,
@@ -39,10 +39,15 @@ pub(super) fn plan(view: &View) -> Plan {
     endpoints.metadata.annotations = Some(annotations).filter(|annotations| !annotations.is_empty());
     endpoints.subsets = Some(subsets).filter(|subsets| !subsets.is_empty());
     match known {
-        None => Plan::of(vec![Action::Create(endpoints.into(), None)]),
+        None => Plan::of(vec![Action::Create(endpoints.into(), Some(Box::new(announce(service))))]),
         Some(known) if is_same(known, &endpoints) => Plan::nothing(),
         Some(_) => Plan::of(vec![Action::Update(endpoints.into())]),
     }
+}
+
+fn announce(service: &Service) -> Announce {
+    let failed = format!("Failed to create endpoint for service {}: ", Key::of(service));
+    Announce { about: reference(service), done: None, failed: ("FailedToCreateEndpoint", failed.into()) }
 }
 
 pub(super) fn is_ours(endpoints: &Endpoints) -> bool {

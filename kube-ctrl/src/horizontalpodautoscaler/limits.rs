@@ -1,12 +1,11 @@
 //! How fast a size may follow what the metrics ask for.
 
+use super::AutoscalingConfig;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::autoscaling::v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscalerSpec};
 
-/// For so long nothing shrinks below what was asked for, if the autoscaler says nothing.
-const SLOW_DOWN: i32 = 300;
 /// No window and no period is longer.
-const LONGEST: SignedDuration = SignedDuration::from_hours(1);
+pub(super) const LONGEST: SignedDuration = SignedDuration::from_hours(1);
 
 /// What was asked for and done of late.
 #[derive(Clone, Debug, Default)]
@@ -60,6 +59,7 @@ pub(super) type Limited = (i32, &'static str, &'static str);
 /// An autoscaler's rules, with what they are applied to.
 pub(super) struct Limits<'a> {
     pub(super) spec: &'a HorizontalPodAutoscalerSpec,
+    pub(super) config: &'a AutoscalingConfig,
     pub(super) memory: &'a Memory,
     pub(super) current: i32,
     pub(super) now: Timestamp,
@@ -86,7 +86,8 @@ impl Limits<'_> {
     /// What has been asked for long enough.
     pub(super) fn stabilize(&self, wanted: i32) -> Limited {
         let up = self.up().stabilization_window_seconds.unwrap_or(0);
-        let down = self.down().stabilization_window_seconds.unwrap_or(SLOW_DOWN);
+        let usual = i32::try_from(self.config.downscale_stabilization.as_secs()).unwrap_or(i32::MAX);
+        let down = self.down().stabilization_window_seconds.unwrap_or(usual);
         let least = self.memory.asked_within(up, self.now).fold(wanted, i32::min);
         let most = self.memory.asked_within(down, self.now).fold(wanted, i32::max);
         let size = self.current.max(least).min(most);

@@ -2,7 +2,9 @@
 //!
 //! Metrics come from the aggregated groups `metrics.k8s.io`, `custom.metrics.k8s.io` and `external.metrics.k8s.io`, every 15 seconds. What they
 //! asked for of late is remembered in memory, as by upstream: a controller that starts anew does not shrink anything for five minutes.
+//! [`AutoscalingConfig`] has these times.
 
+mod config;
 mod count;
 mod limits;
 mod metrics;
@@ -14,6 +16,8 @@ mod replicas;
 mod selector;
 #[cfg(test)]
 mod tests;
+
+pub use config::AutoscalingConfig;
 
 use crate::metrics::Tally;
 use crate::runner::{Change, Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
@@ -32,6 +36,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// Why a target without a selector is not scaled.
+const NO_SELECTOR: &str = "selector is required";
+
 /// The controller `horizontal-pod-autoscaler-controller`.
 #[derive(Debug)]
 pub struct HorizontalPodAutoscalerController {
@@ -40,6 +47,7 @@ pub struct HorizontalPodAutoscalerController {
     pods: Informer<Pod>,
     scales: Scales,
     clock: Clock,
+    config: AutoscalingConfig,
     /// What is remembered of each autoscaler that there is.
     known: Mutex<HashMap<Key, Known>>,
 }
@@ -61,6 +69,7 @@ pub struct View {
     /// How long each metric took.
     took: Vec<Duration>,
     memory: Memory,
+    config: AutoscalingConfig,
 }
 
 /// What an autoscaler scales.
@@ -88,6 +97,7 @@ impl HorizontalPodAutoscalerController {
             pods: informers.get(),
             scales: Scales::new(informers),
             clock: config.clock,
+            config: config.autoscaling,
             known: Mutex::default(),
         }
     }
@@ -110,7 +120,7 @@ impl HorizontalPodAutoscalerController {
     fn members(&self, key: &Key, target: &Target) -> Result<Vec<Arc<Pod>>, Refusal> {
         if target.selector.is_empty() {
             let message = "the HPA target's scale is missing a selector";
-            return Err(Refusal::of("InvalidSelector", message.into(), "selector is required".into()));
+            return Err(Refusal::of("InvalidSelector", message.into(), NO_SELECTOR.into()));
         }
         let selector = selector::parse(&target.selector).map_err(|why| {
             let why =
@@ -158,7 +168,7 @@ impl HorizontalPodAutoscalerController {
                 metrics::Source { client: self.informers.client(), namespace: &key.namespace, target };
             let reading = source.read(metric).await;
             let now = self.clock.now();
-            proposals.push(proposal::propose(spec, metric, reading, target, &pods, now));
+            proposals.push(proposal::propose(spec, metric, reading, target, &pods, (&self.config, now)));
             took.push(began.elapsed());
         }
         (proposals, took)
@@ -219,7 +229,7 @@ impl Reconcile for HorizontalPodAutoscalerController {
             (proposals, took) = self.propose(key, spec, target).await;
             memory = self.remember(key, &scaler, target, &proposals);
         }
-        Ok(Some(View { target, proposals, took, memory, scaler: scaler.clone() }))
+        Ok(Some(View { target, proposals, took, memory, scaler: scaler.clone(), config: self.config }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {

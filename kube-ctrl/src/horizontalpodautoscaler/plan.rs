@@ -2,7 +2,7 @@
 
 use super::limits::Limits;
 use super::proposal::highest;
-use super::{Target, View, range};
+use super::{NO_SELECTOR, Target, View, range};
 use crate::runner::{Action, Key, Note, Patch, Plan, Target as Object};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
@@ -11,10 +11,6 @@ use k8s_openapi::api::autoscaling::v2::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
-use std::time::Duration;
-
-/// How often an autoscaler is looked at.
-const PERIOD: Duration = Duration::from_secs(15);
 
 /// A status that is being written.
 struct Draft {
@@ -61,7 +57,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
         let updated = HorizontalPodAutoscaler { status: Some(draft.status), ..scaler.clone() };
         actions.push(Action::UpdateStatus(updated.into()));
     }
-    Plan::of(actions).again_after(PERIOD)
+    Plan::of(actions).again_after(view.config.sync_period)
 }
 
 /// What is told when these steps have failed.
@@ -95,7 +91,8 @@ fn follow(
     draft.status.current_metrics = Some(metrics).filter(|metrics| !metrics.is_empty());
     draft.status.current_replicas = Some(target.wanted);
     for refusal in view.proposals.iter().filter_map(|proposal| proposal.as_ref().err()) {
-        actions.push(Note::warning(view.scaler.as_ref(), refusal.reason, refusal.cause.clone()).into());
+        let reason = if refusal.cause == NO_SELECTOR { "SelectorRequired" } else { refusal.reason };
+        actions.push(Note::warning(view.scaler.as_ref(), reason, refusal.cause.clone()).into());
     }
     let Some((size, reason)) = decide(view, spec, target, draft, actions) else { return };
     draft.status.desired_replicas = size;
@@ -147,7 +144,7 @@ fn decide(
     };
     let message = format!("the HPA was able to successfully calculate a replica count from {metric}");
     draft.set("ScalingActive", true, "ValidMetricFound", message);
-    let limits = Limits { spec, memory: &view.memory, current, now: draft.now };
+    let limits = Limits { spec, config: &view.config, memory: &view.memory, current, now: draft.now };
     let (stable, why, message) = limits.stabilize(wanted);
     draft.set("AbleToScale", true, why, message);
     let (size, why, message) = limits.limit(stable);

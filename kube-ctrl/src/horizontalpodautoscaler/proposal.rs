@@ -1,9 +1,9 @@
 //! What one metric asks for, and what they ask for together.
 
-use super::Target;
 use super::metrics::Reading;
 use super::quantity::{milli, of_milli};
 use super::replicas::{self, Goal, Tolerance, Usage};
+use super::{AutoscalingConfig, Target};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
     ContainerResourceMetricStatus, ExternalMetricStatus, HPAScalingRules, HorizontalPodAutoscalerSpec,
@@ -12,9 +12,6 @@ use k8s_openapi::api::autoscaling::v2::{
 };
 use k8s_openapi::api::core::v1::Pod;
 use std::sync::Arc;
-
-/// How far usage may be off if the autoscaler says nothing.
-const TOLERANCE: f64 = 0.1;
 
 /// What a metric asks for.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,11 +42,11 @@ impl Refusal {
     }
 }
 
-fn tolerance(spec: &HorizontalPodAutoscalerSpec) -> Tolerance {
+fn tolerance(spec: &HorizontalPodAutoscalerSpec, usual: f64) -> Tolerance {
     let behavior = spec.behavior.as_ref();
     let given = |rules: Option<&HPAScalingRules>| {
         let given = rules.and_then(|rules| rules.tolerance.as_ref()).and_then(milli);
-        given.map_or(TOLERANCE, |given| given as f64 / 1000.0)
+        given.map_or(usual, |given| given as f64 / 1000.0)
     };
     Tolerance {
         up: given(behavior.and_then(|behavior| behavior.scale_up.as_ref())),
@@ -65,6 +62,7 @@ struct Reckoning<'a> {
     target: &'a Target,
     pods: &'a [Arc<Pod>],
     tolerance: Tolerance,
+    config: &'a AutoscalingConfig,
     now: Timestamp,
 }
 
@@ -75,9 +73,9 @@ pub(super) fn propose(
     reading: Result<Reading, String>,
     target: &Target,
     pods: &[Arc<Pod>],
-    now: Timestamp,
+    (config, now): (&AutoscalingConfig, Timestamp),
 ) -> Proposed {
-    let reckoning = Reckoning { target, pods, tolerance: tolerance(spec), now };
+    let reckoning = Reckoning { target, pods, tolerance: tolerance(spec, config.tolerance), config, now };
     let found = reading.and_then(|reading| reckoning.replicas(metric, &reading));
     let (replicas, name, current) = found.map_err(|why| {
         let why = format!("{}{why}", failed(metric));
@@ -174,6 +172,7 @@ impl Reckoning<'_> {
 
     fn of_pods(&self, goal: &Goal, of_cpu: bool, reading: &Reading) -> Result<(i32, Usage), String> {
         let Reading::Pods(samples) = reading else { return Err("no metrics of pods".into()) };
+        let of_cpu = of_cpu.then_some(self.config);
         replicas::of_pods(self.pods, samples, (goal, of_cpu), (self.target.wanted, self.tolerance), self.now)
     }
 

@@ -1,17 +1,14 @@
 //! How many replicas measurements ask for.
 
+use super::AutoscalingConfig;
 use super::metrics::Sample;
 use super::quantity::milli;
 use crate::pods;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// For so long after its start a pod's processor time says little, as it is busy with starting.
-const STARTING: SignedDuration = SignedDuration::from_mins(5);
-/// A pod that turned unready no later than this after its start has never been ready.
-const FIRST_READY: SignedDuration = SignedDuration::from_secs(30);
+use std::time::Duration;
 
 /// How far usage may be off before anything changes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -91,7 +88,7 @@ struct Groups<'a> {
 fn group<'a>(
     pods: &'a [Arc<Pod>],
     samples: &BTreeMap<String, Sample>,
-    of_cpu: bool,
+    of_cpu: Option<&AutoscalingConfig>,
     now: Timestamp,
 ) -> Groups<'a> {
     let mut groups = Groups::default();
@@ -100,33 +97,37 @@ fn group<'a>(
         match samples.get(name) {
             _ if pods::phase(pod) == "Pending" => groups.unready.push(name),
             None => groups.missing.push(name),
-            Some(sample) if of_cpu && is_starting(pod, *sample, now) => groups.unready.push(name),
+            Some(sample) if of_cpu.is_some_and(|config| is_starting(pod, *sample, config, now)) => {
+                groups.unready.push(name)
+            }
             Some(sample) => drop(groups.ready.insert(name, sample.value)),
         }
     }
     groups
 }
 
-fn is_starting(pod: &Pod, sample: Sample, now: Timestamp) -> bool {
+fn is_starting(pod: &Pod, sample: Sample, config: &AutoscalingConfig, now: Timestamp) -> bool {
     let start = pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
     let (Some(start), Some(ready)) = (start, pods::condition(pod, "Ready")) else { return true };
     let changed = ready.last_transition_time.as_ref().map_or(start, |time| time.0);
     let is_unready = ready.status == "False";
-    if now.duration_since(start) < STARTING {
+    let age = |at: Timestamp| at.duration_since(start).try_into().unwrap_or(Duration::ZERO);
+    if age(now) < config.cpu_initialization_period {
         return is_unready || sample.at.duration_since(changed) < sample.window;
     }
-    is_unready && changed.duration_since(start) < FIRST_READY
+    is_unready && age(changed) < config.initial_readiness_delay
 }
 
 fn whole(replicas: f64) -> i32 {
     replicas.ceil().clamp(0.0, f64::from(i32::MAX)) as i32
 }
 
-/// The replicas that measurements of pods ask for, and what the pods use.
+/// The replicas that measurements of pods ask for, and what the pods use. `of_cpu`: it is processor time, and this says
+/// which pods are still starting.
 pub(super) fn of_pods(
     pods: &[Arc<Pod>],
     samples: &BTreeMap<String, Sample>,
-    (goal, of_cpu): (&Goal, bool),
+    (goal, of_cpu): (&Goal, Option<&AutoscalingConfig>),
     (current, tolerance): (i32, Tolerance),
     now: Timestamp,
 ) -> Result<(i32, Usage), String> {

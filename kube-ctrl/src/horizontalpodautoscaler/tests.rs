@@ -1,3 +1,4 @@
+use super::AutoscalingConfig;
 use super::limits::{Limits, Memory};
 use super::metrics::{Reading, Sample};
 use super::proposal::{Proposed, highest, propose};
@@ -93,7 +94,7 @@ fn cpu(values: &[(&str, i64)]) -> Reading {
 fn proposal(metrics: Value, reading: Reading, pods: &[Arc<Pod>], wanted: i32) -> Proposed {
     let spec = spec(json!({"metrics": [metrics]}));
     let metric = &spec.metrics.as_ref().unwrap()[0];
-    propose(&spec, metric, Ok(reading), &target(wanted), pods, now())
+    propose(&spec, metric, Ok(reading), &target(wanted), pods, (&AutoscalingConfig::default(), now()))
 }
 
 #[test]
@@ -143,7 +144,13 @@ fn sizes_change_no_faster_than_the_rules_say() {
     memory.scaled(ago(10), 2);
     let check = |behavior: Value, current: i32, wanted: i32, expected: (i32, &str, i32, &str)| {
         let spec = spec(json!({"behavior": behavior}));
-        let limits = Limits { spec: &spec, memory: &memory, current, now: now() };
+        let limits = Limits {
+            spec: &spec,
+            config: &AutoscalingConfig::default(),
+            memory: &memory,
+            current,
+            now: now(),
+        };
         let (stable, why, _) = limits.stabilize(wanted);
         let (size, limit, _) = limits.limit(stable);
         assert_eq!((stable, why, size, limit), expected, "{behavior} {current} {wanted}");
@@ -196,6 +203,7 @@ fn the_status_tells_what_was_done() {
         proposals,
         took: vec![Duration::from_millis(3)],
         memory: Memory::default(),
+        config: AutoscalingConfig::default(),
     };
     let done = plan::plan(&view, now());
     let [Action::Amend(patch), Action::Event(note), Action::UpdateStatus(object)] = done.actions.as_slice()
@@ -249,6 +257,7 @@ fn a_size_that_is_refused_is_told() {
         proposals: Vec::new(),
         took: Vec::new(),
         memory: Memory::default(),
+        config: AutoscalingConfig::default(),
     };
     let told = plan::failed(&view, &crate::Error::Pending("no".into()), now());
     let [Action::Event(note), Action::UpdateStatus(status)] = &told.actions[..] else { panic!("{told:?}") };

@@ -1,16 +1,20 @@
 //! Binds claims to volumes, asks for volumes where there are none, and decides what becomes of a volume whose claim is gone.
 //!
-//! Two controllers share the work, for claims and for volumes; one name switches both. Volumes are neither made nor emptied here: that is
-//! for whom a claim's class names as the provisioner, on the node's side of this workspace or anybody else's. Two things differ from
-//! upstream: a volume that is reserved for a claim wins over any other that would suit, and the policy `Recycle` is nobody's. What was bound by
-//! hand, where no controller did it, stays bound.
+//! Three controllers share the work, for claims, for volumes and for the policy `Recycle`; one name switches all. Volumes are neither made nor
+//! deleted here: that is for whom a claim's class names as the provisioner, on the node's side of this workspace or anybody else's. Unlike
+//! upstream, a volume that is reserved for a claim wins over any other that would suit. What was bound by hand, where no controller did it,
+//! stays bound.
 
 mod bind;
 mod claim;
 mod find;
+mod recycle;
 #[cfg(test)]
 mod tests;
 mod volume;
+
+pub(crate) use recycle::RECYCLER_IMAGE;
+pub use recycle::{RecycleView, Recycler};
 
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::storage::{self, BIND_COMPLETED, BY_CLAIM, annotation, claim_of, claimed_class};

@@ -25,7 +25,7 @@ pub(super) fn plan(view: &VolumeView) -> Plan {
     })
 }
 
-fn policy(volume: &PersistentVolume) -> &str {
+pub(super) fn policy(volume: &PersistentVolume) -> &str {
     let policy = volume.spec.as_ref().and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
     policy.unwrap_or("Retain")
 }
@@ -71,6 +71,7 @@ fn trouble(volume: &PersistentVolume) -> Option<(&'static str, String)> {
             );
             Some(("VolumeFailedDelete", message))
         }
+        ("Recycle", _) if super::recycle::source(volume).is_some() => None,
         ("Recycle", _) => {
             Some(("VolumeFailedRecycle", "No recycler plugin found for the volume!".to_owned()))
         }

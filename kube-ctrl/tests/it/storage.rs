@@ -146,3 +146,34 @@ async fn a_pods_own_claim_is_made_for_it() {
     choose_node(&cluster, "p-scratch").await;
     cluster.until("bound", || async { phase(&cluster, "p-scratch").await == "Bound" }).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_recycled_volume_is_the_next_claim_s_once_it_has_been_emptied() {
+    let cluster = Cluster::start(Server::Real, &STORAGE).await;
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "by-hand", "capacity": {"storage": "1Gi"},
+        "persistentVolumeReclaimPolicy": "Recycle", "hostPath": {"path": "/srv"}});
+    let volume = from(json!({"metadata": {"name": "v"}, "spec": spec}));
+    Api::<PersistentVolume>::all(cluster.client.clone())
+        .create(&PostParams::default(), &volume)
+        .await
+        .unwrap();
+    cluster.create::<PersistentVolumeClaim>(claim("first", "by-hand")).await;
+    cluster.until("bound", || async { phase(&cluster, "first").await == "Bound" }).await;
+    cluster.create::<PersistentVolumeClaim>(claim("second", "by-hand")).await;
+    cluster.api::<PersistentVolumeClaim>().delete("first", &DeleteParams::default()).await.unwrap();
+    let pods: Api<Pod> = Api::namespaced(cluster.client.clone(), "default");
+    let recycler = || async { pods.get_opt("recycler-for-v").await.unwrap() };
+    cluster.until("a recycler", || async { recycler().await.is_some() }).await;
+    let end = async |phase: &str| {
+        let patch = Patch::Merge(json!({"status": {"phase": phase}}));
+        pods.patch_status("recycler-for-v", &PatchParams::default(), &patch).await.unwrap();
+    };
+    end("Failed").await;
+    cluster.until("failed", || async { volume_phase(&cluster, "v").await == "Failed" }).await;
+    pods.delete("recycler-for-v", &DeleteParams::default()).await.unwrap();
+    cluster.until("another attempt", || async { recycler().await.is_some() }).await;
+    assert_eq!(phase(&cluster, "second").await, "Pending");
+    end("Succeeded").await;
+    cluster.until("bound again", || async { phase(&cluster, "second").await == "Bound" }).await;
+    cluster.until("no recycler", || async { recycler().await.is_none() }).await;
+}

@@ -2,19 +2,18 @@
 
 use std::fs::read_to_string;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{ArgAction, Parser};
 use examples::accounts::Accounts;
 use examples::serving_flags::ServingFlags;
 use examples::{Failure, client, stock_flags};
 use kube::config::{AuthInfo, Kubeconfig};
-use kube_ctrl::certificates::Authority;
 use kube_ctrl::{Config, ControllerManager};
 use tokio::runtime::Handle;
 
 use super::election::Election;
-use super::settings::{Settings, duration};
+use super::settings::Settings;
+use super::signers::Signers;
 use super::{ignored, multiplex};
 
 /// Moves a cluster from what it is to what its objects say.
@@ -35,15 +34,8 @@ pub(crate) struct Flags {
     /// The authority that pods find in the config map kube-root-ca.crt.
     #[arg(long, value_name = "FILE")]
     root_ca_file: Option<PathBuf>,
-    /// The authority that signs certificates which are asked for through the API.
-    #[arg(long, requires = "cluster_signing_key_file", value_name = "FILE")]
-    cluster_signing_cert_file: Option<PathBuf>,
-    /// Its private key.
-    #[arg(long, requires = "cluster_signing_cert_file", value_name = "FILE")]
-    cluster_signing_key_file: Option<PathBuf>,
-    /// The longest that such a certificate is good for.
-    #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
-    cluster_signing_duration: Duration,
+    #[command(flatten)]
+    signers: Signers,
     #[command(flatten)]
     pub(crate) serving: ServingFlags,
     /// How much to log: 2 and more for what happens, 4 and more for everything [default: warnings, or what RUST_LOG says].
@@ -87,15 +79,7 @@ impl Flags {
             let accounts = Accounts::new(client, multiplex::client(anonymous)?);
             manager = manager.acting_as(move |name| accounts.client(name));
         }
-        // kubeadm names no files where the authority is elsewhere.
-        let named = |path: &Option<PathBuf>| path.clone().filter(|path| !path.as_os_str().is_empty());
-        if let Some((cert, key)) =
-            named(&self.cluster_signing_cert_file).zip(named(&self.cluster_signing_key_file))
-        {
-            let authority = Authority::new(&read_to_string(cert)?, &read_to_string(key)?)?;
-            manager = manager.signing(authority.for_at_most(self.cluster_signing_duration));
-        }
-        Ok(manager)
+        self.signers.apply(manager)
     }
 }
 
@@ -121,6 +105,15 @@ mod tests {
     #[test]
     fn kubeadm_s_manifest_is_understood() {
         assert_eq!(config(KUBEADM).unwrap().controllers, ["*", "bootstrapsigner", "tokencleaner"]);
+    }
+
+    #[test]
+    fn autoscalers_are_tuned() {
+        let tuned =
+            |flags: &str| config(&format!("--kubeconfig=k --horizontal-pod-autoscaler-{flags}")).unwrap();
+        assert_eq!(config("--kubeconfig=k").unwrap().autoscaling, Config::default().autoscaling);
+        assert_eq!(tuned("downscale-stabilization=1m30s").autoscaling.downscale_stabilization.as_secs(), 90);
+        assert!(tuned("tolerance=0.05").validate().is_ok() && tuned("sync-period=0s").validate().is_err());
     }
 
     #[test]

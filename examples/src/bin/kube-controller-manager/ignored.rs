@@ -5,9 +5,9 @@ use examples::stock_flags::Ignored;
 /// Each with the reason.
 pub(crate) const FLAGS: &[Ignored] = &[
     ("authorization-always-allow-paths", "these are /healthz, /livez and /readyz"),
-    ("cloud-provider", "clouds are the matter of cloud-controller-manager"),
+    ("cloud-provider", CLOUDS),
     ("cluster-name", "nothing is named after the cluster"),
-    ("configure-cloud-routes", "clouds are the matter of cloud-controller-manager"),
+    ("configure-cloud-routes", CLOUDS),
     ("kube-api-burst", REQUESTS),
     ("kube-api-qps", REQUESTS),
     ("profiling", "there is no profiler over HTTP"),
@@ -42,8 +42,44 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("flex-volume-plugin-dir", "volumes come from CSI drivers"),
     ("kube-api-content-type", "requests are JSON"),
     ("leader-elect-resource-lock", "the lock is a lease"),
+    ("resource-quota-sync-period", CHANGES),
+    ("disable-attach-detach-reconcile-sync", CHANGES),
+    ("endpoint-updates-batch-period", CHANGES),
+    ("endpointslice-updates-batch-period", CHANGES),
+    ("mirroring-endpointslice-updates-batch-period", CHANGES),
+    ("mirroring-concurrent-service-endpoint-syncs", WORKERS),
+    ("cloud-config", CLOUDS),
+    ("external-cloud-volume-plugin", CLOUDS),
+    ("route-reconciliation-period", CLOUDS),
+    ("enable-leader-migration", CLOUDS),
+    ("leader-migration-config", CLOUDS),
+    ("cidr-allocator-type", CLOUDS),
+    ("requestheader-uid-headers", PROXY),
+    ("contention-profiling", "there is no profiler over HTTP"),
+    ("allow-metric-labels", METRICS),
+    ("allow-metric-labels-manifest", METRICS),
+    ("disabled-metrics", METRICS),
+    ("show-hidden-metrics-for-version", METRICS),
+    ("log-flush-frequency", LOGS),
+    ("log-json-info-buffer-size", LOGS),
+    ("log-json-split-stream", LOGS),
+    ("log-text-info-buffer-size", LOGS),
+    ("log-text-split-stream", LOGS),
+    ("logging-format", LOGS),
+    ("vmodule", LOGS),
+    ("pv-recycler-increment-timeout-nfs", RECYCLERS),
+    ("pv-recycler-minimum-timeout-hostpath", RECYCLERS),
+    ("pv-recycler-minimum-timeout-nfs", RECYCLERS),
+    ("pv-recycler-timeout-increment-hostpath", RECYCLERS),
+    ("controller-start-interval", "each controller starts when it knows its kinds"),
+    ("emulated-version", "there is one version"),
+    ("feature-gates", "controllers act on the fields that the API server keeps"),
 ];
 
+const CLOUDS: &str = "clouds are the matter of cloud-controller-manager";
+const LOGS: &str = "logs are lines of text on stderr, chosen by --v or RUST_LOG";
+const METRICS: &str = "there is one set of metrics";
+const RECYCLERS: &str = "a recycler has all the time that it needs";
 const PROXY: &str = "nobody is believed to speak for others";
 const REQUESTS: &str = "the server limits requests";
 const CHANGES: &str = "controllers act when something changes";

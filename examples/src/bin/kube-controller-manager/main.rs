@@ -5,6 +5,7 @@ mod flags;
 mod ignored;
 mod multiplex;
 mod settings;
+mod signers;
 mod thread;
 
 use std::process::ExitCode;

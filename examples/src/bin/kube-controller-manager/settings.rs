@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::ArgAction;
 use examples::Failure;
 use kube_ctrl::Config;
+use kube_ctrl::horizontalpodautoscaler::AutoscalingConfig;
 use kube_ctrl::nodelifecycle::EvictionRates;
 
 #[derive(clap::Args)]
@@ -54,6 +55,45 @@ pub(crate) struct Settings {
     /// Up to how many nodes a zone drives nothing away while most of it is down.
     #[arg(long, default_value_t = EvictionRates::default().small, value_name = "NODES")]
     large_cluster_size_threshold: usize,
+    /// Delete objects whose owners are gone.
+    #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    enable_garbage_collector: bool,
+    /// The image whose `find` empties volumes with the reclaim policy Recycle.
+    #[arg(long, default_value_t = Config::default().recycler_image, value_name = "IMAGE")]
+    pv_recycler_image: String,
+    #[command(flatten)]
+    autoscaling: Autoscaling,
+}
+
+#[derive(clap::Args)]
+struct Autoscaling {
+    /// How often an autoscaler is looked at.
+    #[arg(long, default_value = "15s", value_parser = duration, value_name = "DURATION")]
+    horizontal_pod_autoscaler_sync_period: Duration,
+    /// By what share usage may be off before an autoscaler changes anything.
+    #[arg(long, default_value_t = AutoscalingConfig::default().tolerance, value_name = "SHARE")]
+    horizontal_pod_autoscaler_tolerance: f64,
+    /// For so long an autoscaler shrinks nothing below what it has asked for.
+    #[arg(long, default_value = "5m", value_parser = duration, value_name = "DURATION")]
+    horizontal_pod_autoscaler_downscale_stabilization: Duration,
+    /// For so long after a pod's start its processor time counts only while it is ready.
+    #[arg(long, default_value = "5m", value_parser = duration, value_name = "DURATION")]
+    horizontal_pod_autoscaler_cpu_initialization_period: Duration,
+    /// A pod that turned unready no later than this after its start has never been ready.
+    #[arg(long, default_value = "30s", value_parser = duration, value_name = "DURATION")]
+    horizontal_pod_autoscaler_initial_readiness_delay: Duration,
+}
+
+impl Autoscaling {
+    fn config(&self) -> AutoscalingConfig {
+        let mut config = AutoscalingConfig::default();
+        config.sync_period = self.horizontal_pod_autoscaler_sync_period;
+        config.tolerance = self.horizontal_pod_autoscaler_tolerance;
+        config.downscale_stabilization = self.horizontal_pod_autoscaler_downscale_stabilization;
+        config.cpu_initialization_period = self.horizontal_pod_autoscaler_cpu_initialization_period;
+        config.initial_readiness_delay = self.horizontal_pod_autoscaler_initial_readiness_delay;
+        config
+    }
 }
 
 impl Settings {
@@ -61,7 +101,11 @@ impl Settings {
         if self.node_cidr_mask_size.is_some() && self.cluster_cidr.contains(',') {
             return Err("usage of --node-cidr-mask-size is not allowed with dual-stack clusters".into());
         }
-        let left_out = (!self.allocate_node_cidrs).then(|| "-node-ipam-controller".to_owned());
+        let switches = [
+            (self.allocate_node_cidrs, "-node-ipam-controller"),
+            (self.enable_garbage_collector, "-garbage-collector-controller"),
+        ];
+        let left_out = switches.into_iter().filter(|(is_on, _)| !is_on).map(|(_, name)| name.to_owned());
         Ok(Config {
             controllers: self.controllers.iter().cloned().chain(left_out).collect(),
             cluster_cidr: self.cluster_cidr.clone(),
@@ -72,6 +116,8 @@ impl Settings {
             terminated_pod_threshold: self.terminated_pod_gc_threshold,
             node_monitor_grace: self.node_monitor_grace_period,
             node_monitor_period: self.node_monitor_period,
+            autoscaling: self.autoscaling.config(),
+            recycler_image: self.pv_recycler_image.clone(),
             ..Config::default()
         })
     }

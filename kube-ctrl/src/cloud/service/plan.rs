@@ -31,6 +31,10 @@ fn failed(service: &Service, what: &str, error: &CloudError, retry: Duration) ->
     Plan::of(vec![note(service, Severity::Warning, "SyncLoadBalancerFailed", &message)]).again_after(retry)
 }
 
+fn deleting(service: &Service) -> Action {
+    note(service, Severity::Normal, "DeletingLoadBalancer", "Deleting load balancer")
+}
+
 pub(in crate::cloud) fn steps(view: &View) -> Plan {
     match view {
         View::Unprotected(service) => Plan::of(vec![
@@ -54,10 +58,13 @@ pub(in crate::cloud) fn steps(view: &View) -> Plan {
             Plan::of(actions)
         }
         View::Removed { service, answer: Err(error), retry } if *error != CloudError::Elsewhere => {
-            failed(service, "delete", error, *retry)
+            let mut plan = failed(service, "delete", error, *retry);
+            plan.actions.insert(0, deleting(service));
+            plan
         }
         // Without its finalizer the service may be gone at once.
         View::Removed { service, .. } => Plan::of(vec![
+            deleting(service),
             set_status(service, Value::Null),
             note(service, Severity::Normal, "DeletedLoadBalancer", "Deleted load balancer"),
             protect(service, false),

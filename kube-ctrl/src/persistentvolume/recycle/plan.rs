@@ -1,0 +1,116 @@
+//! The next step of a volume that is to be emptied.
+
+use super::{NAMESPACE, PREFIX, RecycleView};
+use crate::persistentvolume::bind::{set_status, unbind};
+use crate::persistentvolume::find::phase;
+use crate::pods;
+use crate::runner::{Action, Delete, Note, Plan, Target};
+use crate::storage::{annotation, claim_of};
+use k8s_openapi::api::core::v1::{
+    Affinity, Container, NodeAffinity, PersistentVolume, Pod, PodSpec, Volume, VolumeMount,
+};
+use kube::api::ObjectMeta;
+use serde_json::json;
+use std::time::Duration;
+
+/// On a pod: the uid of the claim whose files it removes.
+const AFTER: &str = "pv.kubernetes.io/recycled-claim";
+const FOLDER: &str = "/scrub";
+/// When a volume that is in use is looked at again.
+const PAUSE: Duration = Duration::from_secs(15);
+
+/// The volume as a pod names it, if it is of a kind that can be emptied.
+pub(in crate::persistentvolume) fn source(volume: &PersistentVolume) -> Option<Volume> {
+    let spec = volume.spec.as_ref().filter(|spec| spec.host_path.is_some() || spec.nfs.is_some())?;
+    let (host_path, nfs) = (spec.host_path.clone(), spec.nfs.clone());
+    Some(Volume { name: "vol".into(), host_path, nfs, ..Volume::default() })
+}
+
+pub(super) fn plan(view: &RecycleView, image: &str) -> Plan {
+    let delete = |pod: &Pod| Action::from(Delete::of(Target::of(pod)));
+    let Some(volume) = view.volume.as_deref() else {
+        let left = view.pod.iter().filter(|pod| annotation(&pod.metadata, AFTER).is_some());
+        return Plan::of(left.filter(|pod| !pods::is_terminating(pod)).map(delete).collect());
+    };
+    let wanted = recycler(volume, image);
+    match &view.pod {
+        None if view.users.is_empty() => Plan::of(vec![Action::Ensure(wanted.into())]),
+        None => {
+            let message = format!("Volume is used by pods: {}", view.users.join(","));
+            Plan::of(vec![Note::normal(volume, "VolumeFailedRecycle", message).into()]).again_after(PAUSE)
+        }
+        Some(pod) if pods::is_terminating(pod) => Plan::nothing(),
+        Some(pod) if !is_same(pod, &wanted) => Plan::of(vec![delete(pod)]),
+        Some(pod) => Plan::of(outcome(volume, pod)),
+    }
+}
+
+/// The pod stays until the volume says what came of it.
+fn outcome(volume: &PersistentVolume, pod: &Pod) -> Vec<Action> {
+    match pods::phase(pod) {
+        "Succeeded" => {
+            let done = Note::normal(volume, "VolumeRecycled", "Volume recycled");
+            unbind(volume).into_iter().chain([done.into()]).collect()
+        }
+        "Failed" if phase(volume) != "Failed" => {
+            let name = pod.metadata.name.as_deref().unwrap_or_default();
+            let message =
+                format!("Recycle failed: the pod {NAMESPACE}/{name} failed; delete it to try again");
+            let status = set_status(volume, json!({"phase": "Failed", "message": message}));
+            vec![status, Note::warning(volume, "VolumeFailedRecycle", message).into()]
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Whether a pod's success says that the volume is empty: it may be left from an earlier claim, and anybody may have given a pod that name.
+fn is_same(pod: &Pod, wanted: &Pod) -> bool {
+    let work = |pod: &Pod| {
+        let spec = pod.spec.as_ref()?;
+        let (container, volume) = (spec.containers.first()?, spec.volumes.as_ref()?.first()?);
+        let mount = container.volume_mounts.as_ref()?.first()?;
+        let place = (volume.host_path.as_ref().map(|folder| &folder.path), &volume.nfs, &volume.name, mount);
+        Some(json!([annotation(&pod.metadata, AFTER), container.command, container.args, place]))
+    };
+    work(pod) == work(wanted)
+}
+
+fn recycler(volume: &PersistentVolume, image: &str) -> Pod {
+    let mount = VolumeMount { name: "vol".into(), mount_path: FOLDER.into(), ..VolumeMount::default() };
+    let container = Container {
+        name: "pv-recycler".into(),
+        image: Some(image.into()),
+        command: Some(["find", FOLDER, "-mindepth", "1", "-delete"].map(String::from).into()),
+        volume_mounts: Some(vec![mount]),
+        ..Container::default()
+    };
+    let spec = PodSpec {
+        containers: vec![container],
+        volumes: source(volume).map(|source| vec![source]),
+        affinity: affinity(volume),
+        restart_policy: Some("Never".into()),
+        automount_service_account_token: Some(false),
+        ..PodSpec::default()
+    };
+    Pod { metadata: named(volume), spec: Some(spec), status: None }
+}
+
+/// A folder is emptied on the node that has it.
+fn affinity(volume: &PersistentVolume) -> Option<Affinity> {
+    let required = volume.spec.as_ref()?.node_affinity.as_ref()?.required.clone();
+    let nodes = NodeAffinity {
+        required_during_scheduling_ignored_during_execution: required,
+        ..NodeAffinity::default()
+    };
+    Some(Affinity { node_affinity: Some(nodes), ..Affinity::default() })
+}
+
+fn named(volume: &PersistentVolume) -> ObjectMeta {
+    let claim = claim_of(volume).and_then(|claim| claim.uid.clone()).unwrap_or_default();
+    ObjectMeta {
+        name: volume.metadata.name.as_ref().map(|name| format!("{PREFIX}{name}")),
+        namespace: Some(NAMESPACE.into()),
+        annotations: Some([(AFTER.to_owned(), claim)].into()),
+        ..ObjectMeta::default()
+    }
+}

@@ -1,0 +1,64 @@
+use super::*;
+use crate::runner::{Action, Object};
+use serde_json::json;
+
+fn volume(phase: &str, claim: &str) -> Option<Arc<PersistentVolume>> {
+    let spec = json!({"hostPath": {"path": "/data"}, "persistentVolumeReclaimPolicy": "Recycle",
+        "claimRef": {"namespace": "ns", "name": "data", "uid": claim}});
+    let volume = json!({"metadata": {"name": "v", "uid": "v"}, "spec": spec, "status": {"phase": phase}});
+    Some(Arc::new(serde_json::from_value(volume).unwrap())).filter(|volume| is_due(volume))
+}
+
+fn steps(volume: Option<Arc<PersistentVolume>>, pod: Option<Pod>, users: &[&str]) -> Vec<Action> {
+    let users = users.iter().map(ToString::to_string).collect();
+    plan::plan(&RecycleView { volume, pod, users }, "image").actions
+}
+
+/// The pod that is made after a claim, in a phase.
+fn pod(claim: &str, phase: &str) -> Option<Pod> {
+    let made = steps(volume("Released", claim), None, &[]);
+    let [Action::Ensure(made)] = &made[..] else { panic!("{made:?}") };
+    Some(Pod {
+        status: serde_json::from_value(json!({"phase": phase})).unwrap(),
+        ..made.get::<Pod>()?.clone()
+    })
+}
+
+fn words(actions: Vec<Action>) -> String {
+    let word = |action: Action| match action {
+        Action::Ensure(_) => "start".to_owned(),
+        Action::Delete(_) => "delete".to_owned(),
+        Action::Update(Object::PersistentVolume(_)) => "free".to_owned(),
+        Action::Amend(patch) => patch.body["status"]["phase"].as_str().unwrap().to_owned(),
+        Action::Event(note) => note.reason.to_owned(),
+        other => panic!("{other:?}"),
+    };
+    actions.into_iter().map(word).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_volume_is_free_when_its_own_pod_has_emptied_it() {
+    let mut idle = pod("a", "Succeeded");
+    idle.as_mut().unwrap().spec.as_mut().unwrap().containers[0].command = Some(vec!["true".into()]);
+    let strange = pod("a", "Running").map(|pod| Pod { metadata: Default::default(), ..pod });
+    for (phase, pod, expected) in [
+        ("Bound", None, ""),
+        ("Released", None, "start"),
+        ("Released", pod("a", "Running"), ""),
+        ("Released", pod("a", "Succeeded"), "free Available VolumeRecycled"),
+        ("Released", pod("a", "Failed"), "Failed VolumeFailedRecycle"),
+        ("Failed", pod("a", "Failed"), ""),
+        ("Failed", None, "start"),
+        ("Released", pod("earlier", "Succeeded"), "delete"),
+        ("Released", idle, "delete"),
+        ("Available", pod("a", "Succeeded"), "delete"),
+        ("Available", strange, ""),
+    ] {
+        assert_eq!(words(steps(volume(phase, "a"), pod.clone(), &[])), expected, "{phase} {pod:?}");
+    }
+}
+
+#[test]
+fn what_a_pod_still_uses_is_not_emptied() {
+    assert_eq!(words(steps(volume("Released", "a"), None, &["ns/user"])), "VolumeFailedRecycle");
+}
