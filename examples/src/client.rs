@@ -54,5 +54,9 @@ async fn read(path: &Path) -> Result<Config, Failure> {
 /// # Errors
 /// If it names no usable cluster and user.
 pub async fn config(kubeconfig: Kubeconfig) -> Result<Config, Failure> {
-    Ok(Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?)
+    let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    let program = std::env::args_os().next().unwrap_or_default();
+    let program = Path::new(&program).file_name().unwrap_or_default();
+    config.headers.push(reach::user_agent(&program.to_string_lossy()));
+    Ok(config)
 }

@@ -3,6 +3,8 @@
 use std::error::Error;
 use std::fmt;
 
+use http::HeaderValue;
+use http::header::USER_AGENT;
 use kube::client::ClientBuilder;
 use kube::{Client, Config};
 use tower::BoxError;
@@ -37,6 +39,12 @@ pub fn client(config: Config) -> kube::Result<Client> {
         false => Unreachable { server: server.clone(), source }.into(),
     });
     Ok(ClientBuilder::try_from(config)?.with_layer(&named).build())
+}
+
+/// The header by which a client says which program it is. A server names it as the owner of the fields that it writes.
+pub fn user_agent(program: &str) -> (http::HeaderName, HeaderValue) {
+    let name = HeaderValue::from_str(&format!("{program}/{}", env!("CARGO_PKG_VERSION")));
+    (USER_AGENT, name.unwrap_or(HeaderValue::from_static("unknown")))
 }
 
 /// An error with its causes in one line, each said once.

@@ -4,6 +4,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request};
 use kube::Client;
 use kube::client::Body;
 use kube_api::{ApiServer, User};
+use tower::ServiceExt;
+
+use crate::reach;
 
 /// Where the API server is.
 #[derive(Clone)]
@@ -35,9 +38,28 @@ impl Server {
     /// A client that is this user.
     pub(super) fn client(&self, user: &str, groups: &[&str]) -> Client {
         match self {
-            Self::Inside(api) => Client::new(api.as_user(User::new(user, groups.iter().copied())), "default"),
+            Self::Inside(api) => {
+                let (name, value) = reach::user_agent(program(user));
+                let named = move |mut request: Request<Body>| {
+                    request.headers_mut().insert(name.clone(), value.clone());
+                    request
+                };
+                Client::new(
+                    api.as_user(User::new(user, groups.iter().copied())).map_request(named),
+                    "default",
+                )
+            }
             Self::Outside(admin) => acting_as(admin.clone(), impersonation(user, groups)),
         }
+    }
+}
+
+/// The program of upstream's that acts as this user.
+fn program(user: &str) -> &str {
+    match user.strip_prefix("system:") {
+        Some(role) if role.starts_with("node:") => "kubelet",
+        Some(role) if role.starts_with("serviceaccount:") => "kube-controller-manager",
+        role => role.unwrap_or(user),
     }
 }
 

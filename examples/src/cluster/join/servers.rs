@@ -85,6 +85,8 @@ impl Servers {
 fn connect(config: &Config, url: &Uri) -> kube::Result<Client> {
     let mut config = config.clone();
     config.cluster_url = url.clone();
+    config.headers.retain(|(name, _)| name != http::header::USER_AGENT);
+    config.headers.push(reach::user_agent("kubelet"));
     // A node may have the address of a former server by now, and a certificate for it. None gets one for this name.
     if url.authority().is_some_and(|address| address.as_str().parse::<SocketAddr>().is_ok()) {
         config.tls_server_name = Some("kubernetes.default.svc".into());
