@@ -18,7 +18,7 @@ const STEPS: [&str; 5] = ["create", "get", "update", "patch", "delete"];
 pub(super) struct Objects;
 
 impl Workload<Program> for Objects {
-    type Ready = (Server, Vec<Connection>);
+    type Ready = Server;
 
     fn figures(&self) -> Vec<(String, Better)> {
         let both =
@@ -29,11 +29,12 @@ impl Workload<Program> for Objects {
     async fn prepare(&self, program: &Program) -> Result<Self::Ready, Failure> {
         let server = Server::start(program).await?;
         account(&server).await?;
-        let connections = server.client.several(CLIENTS).await?;
-        Ok((server, connections))
+        Ok(server)
     }
 
-    async fn sample(&self, (server, connections): &mut Self::Ready) -> Result<Vec<f64>, Failure> {
+    async fn sample(&self, server: &mut Self::Ready) -> Result<Vec<f64>, Failure> {
+        // A server ends connections that are idle for as long as two samples of the other one take.
+        let mut connections = server.client.several(CLIENTS).await?;
         let (mut figures, mut pods) = (Vec::new(), vec![Bytes::new(); COUNT]);
         for step in STEPS {
             let (started, cpu) = (Instant::now(), server.cpu()?);
