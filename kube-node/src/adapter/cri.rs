@@ -6,8 +6,9 @@
 //! [`stats`](crate::seam::Runtime::stats) (0), and an unknown runtime handler looks like any other failure.
 //!
 //! Agent and runtime must have one cgroup driver. The runtime is asked for its own before each sandbox; where it can't be asked, as containerd before
-//! 2.0, [`CriConfig::cgroup_driver`] decides.
+//! 2.0, [`CriConfig::cgroup_driver`] decides. With `cgroupfs`, a pod's cgroup below `/kubepods` is removed with its last sandbox; a slice of systemd stays.
 
+mod cgroup;
 mod config;
 mod connection;
 mod container;

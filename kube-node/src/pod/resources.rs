@@ -66,8 +66,16 @@ pub(crate) fn qos_class(pod: &Pod) -> Qos {
 
 /// The pod's cgroup below the cgroup root.
 pub(crate) fn cgroup_parent(pod: &Pod) -> String {
-    let uid = pod.metadata.uid.as_deref().unwrap_or_default();
-    match qos_class(pod) {
+    cgroup_of(pod.metadata.uid.as_deref().unwrap_or_default(), qos_class(pod))
+}
+
+/// Where the cgroup of a pod may be whose class is not known.
+pub(crate) fn possible_cgroups(uid: &str) -> [String; 3] {
+    [Qos::Guaranteed, Qos::Burstable, Qos::BestEffort].map(|class| cgroup_of(uid, class))
+}
+
+fn cgroup_of(uid: &str, class: Qos) -> String {
+    match class {
         Qos::Guaranteed => format!("/kubepods/pod{uid}"),
         Qos::Burstable => format!("/kubepods/burstable/pod{uid}"),
         Qos::BestEffort => format!("/kubepods/besteffort/pod{uid}"),

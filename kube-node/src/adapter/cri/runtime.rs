@@ -46,6 +46,12 @@ impl Runtime for CriRuntime {
 
     async fn remove_sandbox(&self, id: &SandboxId) -> Result<()> {
         self.stop_sandbox(id).await?;
+        // Before the sandbox, which is all that tells of the pod after a crash in between.
+        if let Some(uid) = self.pod_of_last(id).await?
+            && let Err(error) = self.remove_cgroup(&uid).await
+        {
+            tracing::warn!(pod = uid, %error, "cgroup not removed");
+        }
         let request = v1::RemovePodSandboxRequest { pod_sandbox_id: id.0.clone() };
         gone_is_done(self.client().remove_pod_sandbox(request).await, "sandbox", &id.0)
     }
