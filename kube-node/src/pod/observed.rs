@@ -19,6 +19,11 @@ impl Observed {
     pub(crate) fn new(mut sandboxes: Vec<SandboxStatus>, mut containers: Vec<ContainerStatus>) -> Self {
         sandboxes.sort_by_key(|s| std::cmp::Reverse((s.attempt, s.created_at)));
         containers.sort_by_key(|c| std::cmp::Reverse((c.attempt, c.created_at)));
+        // This is kept for as long as the pod runs, and labels are only what it was found by.
+        sandboxes.iter_mut().for_each(|sandbox| sandbox.labels.clear());
+        containers.iter_mut().for_each(|container| container.labels.clear());
+        sandboxes.shrink_to_fit();
+        containers.shrink_to_fit();
         Self { sandboxes, containers }
     }
 

@@ -9,8 +9,13 @@ use serde_json::value::RawValue;
 const UNOWNED: Sieve = Within(&[("metadata", Within(&[("managedFields", Nothing)]))]);
 
 /// Reads a pod without that record.
-pub(crate) fn read(text: &RawValue) -> Result<Pod, ReadError> {
-    let sifted = UNOWNED.sift(text.get()).and_then(|text| serde_json::from_str::<Pod>(&text).ok());
-    // Each list has room for four when it has been read, and a copy for no more than it holds.
-    sifted.as_ref().map_or_else(|| decode(text), |pod| Ok(pod.clone()))
+pub(crate) fn text(text: &str) -> Result<Pod, ReadError> {
+    let sifted = UNOWNED.sift(text);
+    let text = sifted.as_deref().unwrap_or(text);
+    serde_json::from_str(text).or_else(|_| decode(serde_json::from_str(text)?))
+}
+
+/// The same of one that is kept. Each list has room for four when it has been read, and a copy for no more than it holds.
+pub(crate) fn read(whole: &RawValue) -> Result<Pod, ReadError> {
+    text(whole.get()).map(|pod| Pod::clone(&pod))
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use k8s_openapi::api::{
-    core::v1::{Pod, PodStatus, ResourceRequirements},
+    core::v1::{Pod, ResourceRequirements},
     node::v1::RuntimeClass,
 };
 use kube::Api;
@@ -42,7 +42,7 @@ pub(super) enum Outcome {
     Stopped(ContainerId, Result<()>),
     Removed(ContainerId),
     Deleted(Result<()>),
-    Reported(Result<Option<Box<Pod>>>),
+    Reported(Result<Box<Pod>>),
 }
 
 /// What operations know of the pod at the time they begin.
@@ -223,10 +223,9 @@ async fn stop(
 }
 
 /// Sends a status.
-pub(super) async fn send_status(subject: Subject, known: PodStatus, wanted: PodStatus) -> Outcome {
-    let is_over = matches!(wanted.phase.as_deref(), Some("Succeeded" | "Failed"));
+pub(super) async fn send_status(subject: Subject, change: serde_json::Value, is_over: bool) -> Outcome {
     if is_over && subject.running.is_empty() {
         claims::release(&subject).await;
     }
-    Outcome::Reported(report::send(&subject, &known, &wanted).await.map(|pod| pod.map(Box::new)))
+    Outcome::Reported(report::send(&subject, change).await.map(Box::new))
 }

@@ -2,15 +2,15 @@
 
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube::{
-    Api,
-    api::{DeleteParams, Patch, PatchParams, Preconditions},
+    Api, Resource,
+    api::{DeleteParams, Patch, PatchParams, Preconditions, Request},
 };
 use serde_json::{Map, Value, json};
 
 use super::ops::Subject;
 use crate::{
     Error, Result,
-    pod::{conditions::RESIZING, mirror::is_static, spec::pod_ref},
+    pod::{conditions::RESIZING, mirror::is_static, read, spec::pod_ref},
 };
 
 /// The strategic merge patch that turns `known` into `wanted`; `None` when there is nothing to change.
@@ -77,19 +77,20 @@ fn unset_lost(before: &Map<String, Value>, after: &mut Map<String, Value>) {
     }
 }
 
-/// Sends what changed; the pod as the API server has it then, or `None` when nothing had changed.
-pub(super) async fn send(subject: &Subject, known: &PodStatus, wanted: &PodStatus) -> Result<Option<Pod>> {
-    let Some(status) = difference(known, wanted) else { return Ok(None) };
+/// Sends a [`difference`]; the pod as the API server has it then.
+pub(super) async fn send(subject: &Subject, status: Value) -> Result<Pod> {
     let whose = pod_ref(&subject.pod);
-    let api: Api<Pod> = Api::namespaced(subject.context.client.clone(), &whose.namespace);
     let patch = match is_static(&subject.pod) {
         // Its mirror has another uid, and is this pod's whatever that is.
         true => json!({"status": status}),
         // The uid makes sure that a new pod of the same name is left alone.
         false => json!({"metadata": {"uid": whose.uid}, "status": status}),
     };
-    let sent = api.patch_status(&whose.name, &PatchParams::default(), &Patch::Strategic(&patch)).await;
-    Ok(Some(sent?))
+    let pods = Request::new(Pod::url_path(&(), Some(&whose.namespace)));
+    let request =
+        pods.patch_subresource("status", &whose.name, &PatchParams::default(), &Patch::Strategic(patch));
+    let answer = subject.context.client.request_text(request.map_err(kube::Error::BuildRequest)?).await?;
+    read::text(&answer).map_err(|error| Error::Failed(format!("cannot read the pod: {error}")))
 }
 
 /// Removes the pod from the API, now that nothing of it runs. That it is gone already is fine.

@@ -22,11 +22,9 @@ pub(crate) async fn serve(
 ) {
     let mut panics = None;
     loop {
-        let mut worker = Worker::new(Arc::clone(&context), pod, admission.clone());
-        let run = worker.run(latest.clone(), Arc::clone(&poke), shutdown.clone());
-        // The worker goes with all that it knew, and what it shares is whole between any two of its steps.
-        let Err(panic) = AssertUnwindSafe(run).catch_unwind().await else { return };
-        pod = worker.into_known();
+        let told = (latest.clone(), Arc::clone(&poke), shutdown.clone());
+        let Some((known, panic)) = attempt(&context, pod, admission.clone(), told).await else { return };
+        pod = known;
         let next = Backoff::next(panics.as_ref(), context.clock.now());
         let (name, wait) = (pod_ref(&pod), next.delay.unsigned_abs());
         tracing::error!(pod = %name, panic = in_words(&*panic), ?wait, "a pod's worker panicked and will be started again");
@@ -42,6 +40,24 @@ pub(crate) async fn serve(
             admission = Admission::Admitted;
         }
     }
+}
+
+/// Runs one worker. If it panics: the pod as it last knew it, and the panic.
+async fn attempt(
+    context: &Arc<Context>,
+    pod: Arc<Pod>,
+    admission: Admission,
+    (latest, poke, shutdown): (watch::Receiver<News>, Arc<Notify>, CancellationToken),
+) -> Option<(Arc<Pod>, Box<dyn Any + Send>)> {
+    let new = || Box::new(Worker::new(Arc::clone(context), Arc::clone(&pod), admission));
+    let mut worker = match std::panic::catch_unwind(AssertUnwindSafe(new)) {
+        Ok(worker) => worker,
+        Err(panic) => return Some((pod, panic)),
+    };
+    drop(pod);
+    // The worker goes with all that it knew, and what it shares is whole between any two of its steps.
+    let panic = AssertUnwindSafe(worker.run(latest, poke, shutdown)).catch_unwind().await.err()?;
+    Some((worker.into_known(), panic))
 }
 
 /// What a panic says.

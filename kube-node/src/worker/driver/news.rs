@@ -40,8 +40,7 @@ impl Worker {
     }
 
     /// Takes the answer to a report. What the pod may use is only in what the agent tells, and so is another specification.
-    fn accept_answer(&mut self, mut answer: Pod) {
-        answer.metadata.managed_fields = None;
+    fn accept_answer(&mut self, answer: Pod) {
         match answer.metadata.generation == self.pod.metadata.generation {
             // The watch has told of this, or of later changes, before.
             _ if version(&answer).is_some() && version(&answer) <= version(&self.pod) => {}
@@ -87,35 +86,36 @@ impl Worker {
 
     /// Takes a status as the pod's, and sends it when it differs; true when the API server has it.
     pub(super) fn report(&mut self, subject: &Subject, wanted: PodStatus, now: Timestamp) -> bool {
-        let known = self.known.status.clone().unwrap_or_default();
-        let is_told = known == wanted || difference(&known, &wanted).is_none();
-        self.set_status(wanted.clone());
+        self.set_status(wanted);
         // A static pod without a mirror has nowhere to be told of; its name may be another pod's.
         let unseen = is_static(&self.pod) && self.pod.metadata.resource_version.is_none();
-        if unseen || self.vanished.is_some() || is_told {
+        if self.reporting || unseen || self.vanished.is_some() || Arc::ptr_eq(&self.pod, &self.known) {
             return !self.reporting;
         }
-        if self.reporting || self.report_after.is_some_and(|at| at > now) {
+        let none = PodStatus::default();
+        let [known, wanted] = [&self.known, &self.pod].map(|pod| pod.status.as_ref().unwrap_or(&none));
+        let Some(change) = difference(known, wanted) else { return true };
+        if self.report_after.is_some_and(|at| at > now) {
             return false;
         }
+        let is_over = matches!(wanted.phase.as_deref(), Some("Succeeded" | "Failed"));
         self.reporting = true;
         self.reported_over.clone_from(&self.pod.metadata.resource_version);
         let subject = subject.clone();
-        self.ops.spawn(async move { (None, send_status(subject, known, wanted).await) });
+        self.ops.spawn(async move { (None, send_status(subject, change, is_over).await) });
         false
     }
 
-    pub(super) fn reported(&mut self, result: Result<Option<Box<Pod>>>, now: Timestamp) {
+    pub(super) fn reported(&mut self, result: Result<Box<Pod>>, now: Timestamp) {
         self.reporting = false;
         match result {
-            Ok(Some(pod)) => {
+            Ok(pod) => {
                 // A patch that changes nothing would be sent again at once, for ever. The version is the one before it was sent: the watch
                 // may have told of the change before the answer did.
                 let in_vain = pod.metadata.resource_version == self.reported_over;
                 self.report_after = in_vain.then(|| now + RETRY);
                 self.accept_answer(*pod);
             }
-            Ok(None) => self.report_after = None,
             // Gone: the watch will say so.
             Err(error) if error.is_not_found() => self.report_after = Some(now + RETRY),
             Err(error) => {
