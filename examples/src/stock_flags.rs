@@ -8,10 +8,26 @@ use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches};
 /// A flag that has no effect here, and why. It is taken all the same, so that upstream's manifests work unchanged.
 pub type Ignored = (&'static str, &'static str);
 
-/// The command with these flags, which its help does not show.
+/// How all of upstream's programs are told to log.
+const LOGS: [&str; 7] = [
+    "log-flush-frequency",
+    "log-json-info-buffer-size",
+    "log-json-split-stream",
+    "log-text-info-buffer-size",
+    "log-text-split-stream",
+    "logging-format",
+    "vmodule",
+];
+
+fn with_logs(ignored: &[Ignored]) -> impl Iterator<Item = Ignored> {
+    let logs = LOGS.map(|name| (name, "logs are lines of text on stderr, chosen by --v or RUST_LOG"));
+    ignored.iter().copied().chain(logs)
+}
+
+/// The command with these flags and those about logs, which its help does not show.
 pub fn command<F: CommandFactory>(ignored: &[Ignored]) -> Command {
-    F::command().args(ignored.iter().map(|(name, _)| {
-        let arg = Arg::new(*name).long(*name).hide(true).num_args(0..=1);
+    F::command().args(with_logs(ignored).map(|(name, _)| {
+        let arg = Arg::new(name).long(name).hide(true).num_args(0..=1);
         arg.default_missing_value("true").action(ArgAction::Append)
     }))
 }
@@ -23,7 +39,7 @@ pub fn command<F: CommandFactory>(ignored: &[Ignored]) -> Command {
 #[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
 pub fn read<F: CommandFactory + FromArgMatches>(ignored: &[Ignored]) -> Result<F, clap::Error> {
     let matches = command::<F>(ignored).try_get_matches()?;
-    for (name, reason) in ignored.iter().filter(|(name, _)| matches.contains_id(name)) {
+    for (name, reason) in with_logs(ignored).filter(|(name, _)| matches.contains_id(name)) {
         eprintln!("note: --{name} has no effect: {reason}");
     }
     F::from_arg_matches(&matches)

@@ -20,12 +20,6 @@ pub(super) const FLAGS: &[Ignored] = &[
     ("emulation-forward-compatible", VERSION),
     ("http2-max-streams-per-connection", SERVING),
     ("kube-api-content-type", "the client speaks JSON"),
-    ("log-flush-frequency", LOGS),
-    ("log-json-info-buffer-size", LOGS),
-    ("log-json-split-stream", LOGS),
-    ("log-text-info-buffer-size", LOGS),
-    ("log-text-split-stream", LOGS),
-    ("logging-format", LOGS),
     ("min-compatibility-version", VERSION),
     ("permit-address-sharing", SERVING),
     ("permit-port-sharing", SERVING),
@@ -40,11 +34,9 @@ pub(super) const FLAGS: &[Ignored] = &[
     ("tls-cipher-suites", SERVING),
     ("tls-min-version", SERVING),
     ("tls-sni-cert-key", SERVING),
-    ("vmodule", LOGS),
 ];
 
 const AUTH: &str = "every caller is looked up, but for /healthz, /livez and /readyz";
-const LOGS: &str = "logs are lines of text on stderr, chosen by --v or RUST_LOG";
 const METRICS: &str = "there is one set of metrics";
 const PROFILING: &str = "there is no profiler over HTTP";
 const PROXY: &str = "nobody is believed to speak for others";

@@ -36,12 +36,6 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("kubernetes-service-node-port", "the Service kubernetes has a cluster address alone"),
     ("lease-reuse-duration-seconds", "events of one minute share a lease"),
     ("livez-grace-period", "it is alive from the beginning"),
-    ("log-flush-frequency", LOGS),
-    ("log-json-info-buffer-size", LOGS),
-    ("log-json-split-stream", LOGS),
-    ("log-text-info-buffer-size", LOGS),
-    ("log-text-split-stream", LOGS),
-    ("logging-format", LOGS),
     ("max-connection-bytes-per-sec", "streams are as fast as their readers"),
     ("peer-advertise-ip", PEERS),
     ("peer-advertise-port", PEERS),
@@ -61,14 +55,12 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("strict-transport-security-directives", "browsers get no orders"),
     ("tls-sni-cert-key", "there is one certificate for all names"),
     ("tracing-config-file", "no traces are sent"),
-    ("vmodule", LOGS),
     ("watch-cache", "lists and watches always come from the cache"),
     ("watch-cache-sizes", "the cache has limits in bytes, for each kind the same"),
 ];
 
 const HEALTH: &str = "health is asked for with a time of its own";
 const LEADERS: &str = "leaders elect themselves by leases";
-const LOGS: &str = "logs are lines of text on stderr, chosen by --v or RUST_LOG";
 const METRICS: &str = "there is one set of metrics";
 const PEERS: &str = "servers do not call each other";
 const PROFILING: &str = "there is no profiler over HTTP";

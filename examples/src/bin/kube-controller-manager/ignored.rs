@@ -60,13 +60,6 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("allow-metric-labels-manifest", METRICS),
     ("disabled-metrics", METRICS),
     ("show-hidden-metrics-for-version", METRICS),
-    ("log-flush-frequency", LOGS),
-    ("log-json-info-buffer-size", LOGS),
-    ("log-json-split-stream", LOGS),
-    ("log-text-info-buffer-size", LOGS),
-    ("log-text-split-stream", LOGS),
-    ("logging-format", LOGS),
-    ("vmodule", LOGS),
     ("pv-recycler-increment-timeout-nfs", RECYCLERS),
     ("pv-recycler-minimum-timeout-hostpath", RECYCLERS),
     ("pv-recycler-minimum-timeout-nfs", RECYCLERS),
@@ -77,7 +70,6 @@ pub(crate) const FLAGS: &[Ignored] = &[
 ];
 
 const CLOUDS: &str = "clouds are the matter of cloud-controller-manager";
-const LOGS: &str = "logs are lines of text on stderr, chosen by --v or RUST_LOG";
 const METRICS: &str = "there is one set of metrics";
 const RECYCLERS: &str = "a recycler has all the time that it needs";
 const PROXY: &str = "nobody is believed to speak for others";

@@ -22,20 +22,12 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("kube-api-burst", CLIENT),
     ("kube-api-content-type", CLIENT),
     ("kube-api-qps", CLIENT),
-    ("log-flush-frequency", LOGS),
-    ("log-json-info-buffer-size", LOGS),
-    ("log-json-split-stream", LOGS),
-    ("log-text-info-buffer-size", LOGS),
-    ("log-text-split-stream", LOGS),
-    ("logging-format", LOGS),
     ("metrics-port", PORT),
     ("oom-score-adj", "whoever starts the process decides that"),
     ("profiling", "there is no profiler over HTTP"),
     ("show-hidden-metrics-for-version", "there is one set of metrics"),
-    ("vmodule", LOGS),
 ];
 
 const CLIENT: &str = "the client speaks JSON, and the server limits rates";
 const IPVS: &str = "Services are served by nftables rules in every mode";
-const LOGS: &str = "logs are lines of text on stderr, chosen by --v or RUST_LOG";
 const PORT: &str = "use --healthz-bind-address and --metrics-bind-address";
