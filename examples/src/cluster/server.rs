@@ -6,7 +6,7 @@ use kube::client::Body;
 use kube_api::{ApiServer, User};
 use tower::ServiceExt;
 
-use crate::reach;
+use crate::{reach, rights};
 
 /// Where the API server is.
 #[derive(Clone)]
@@ -54,12 +54,15 @@ impl Server {
     }
 }
 
-/// The program of upstream's that acts as this user.
+/// The program that acts as this user.
 fn program(user: &str) -> &str {
-    match user.strip_prefix("system:") {
-        Some(role) if role.starts_with("node:") => "kubelet",
-        Some(role) if role.starts_with("serviceaccount:") => "kube-controller-manager",
-        role => role.unwrap_or(user),
+    let role = user.strip_prefix("system:").unwrap_or(user);
+    match role.strip_prefix("serviceaccount:kube-system:") {
+        Some(own @ (rights::INGRESS | rights::POLICIES)) => own,
+        Some(own) if [rights::DNS_ACCOUNT, rights::METRICS_ACCOUNT].contains(&user) => own,
+        Some(_) => "kube-controller-manager",
+        None if role.starts_with("node:") => "kubelet",
+        None => role,
     }
 }
 
@@ -98,6 +101,19 @@ mod tests {
         assert_eq!(headers.get_all("impersonate-group").iter().count(), 2);
         for wrong in [impersonation("", &[]), impersonation("a\nb", &[]), impersonation("a", &["\n"])] {
             assert_eq!(wrong, None);
+        }
+    }
+
+    #[test]
+    fn fields_are_owned_by_the_program_that_writes_them() {
+        for (user, expected) in [
+            ("system:node:one", "kubelet"),
+            ("system:kube-scheduler", "kube-scheduler"),
+            ("system:serviceaccount:kube-system:job-controller", "kube-controller-manager"),
+            ("system:serviceaccount:kube-system:ingress", "ingress"),
+            (rights::DNS_ACCOUNT, "coredns"),
+        ] {
+            assert_eq!(program(user), expected);
         }
     }
 }
