@@ -22,11 +22,11 @@ fn range(range: &KeyRange) -> (bytes::Bytes, bytes::Bytes) {
     }
 }
 
-/// The value is a part of the message that it came in; the key is copied, since whoever keeps it would keep all of that.
+/// Key and value are copied, since whoever keeps one would keep all of the message that it came in.
 fn key_value(kv: pb::KeyValue) -> KeyValue {
     KeyValue {
         key: bytes::Bytes::copy_from_slice(&kv.key),
-        value: kv.value,
+        value: bytes::Bytes::copy_from_slice(&kv.value),
         create_revision: kv.create_revision,
         mod_revision: kv.mod_revision,
         version: kv.version,

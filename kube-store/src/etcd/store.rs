@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::StreamExt;
-use futures::stream;
+use futures::future::{BoxFuture, WeakShared};
+use futures::{FutureExt, StreamExt, stream};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
-use super::client::{EtcdConfig, Member, Proof, Reads, Way, is_lost, is_truthful, range};
+use super::client::{Channel, EtcdConfig, Proof, Reads, TXN, Way, framed, is_lost, is_truthful, range};
 use super::encode;
 use super::r#gen::etcdserverpb as pb;
 use crate::{
@@ -28,6 +28,7 @@ use pb::watch_client::WatchClient;
 
 /// Largest message taken from the server.
 const MAX_MESSAGE: usize = usize::MAX;
+const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// A store in an etcd v3 cluster. Limits, retention and durability are the cluster's, so that somebody has to compact it, as
 /// [`EtcdStore::compact_every`] does. Each watch has a stream of its own on one connection; its buffer is that of the connection, and etcd
@@ -44,7 +45,11 @@ const MAX_MESSAGE: usize = usize::MAX;
 pub struct EtcdStore {
     way: Way,
     reads: Arc<Reads>,
+    asked: Arc<Mutex<Option<Asked>>>,
 }
+
+/// A question for the status of a member, as long as somebody waits for its answer.
+type Asked = WeakShared<BoxFuture<'static, Result<pb::StatusResponse, Status>>>;
 
 impl EtcdStore {
     /// Connects to `endpoint`, as `http://127.0.0.1:2379` or `unix:///run/etcd.sock`.
@@ -54,12 +59,12 @@ impl EtcdStore {
 
     /// Connects to the first member that answers.
     pub async fn open(config: EtcdConfig) -> Result<Self> {
-        Ok(Self { way: Way::connect(&config).await?, reads: Arc::default() })
+        Ok(Self { way: Way::connect(&config).await?, reads: Arc::default(), asked: Arc::default() })
     }
 
     /// Uses a connection made elsewhere.
-    pub fn with_channel(channel: Channel) -> Self {
-        Self { way: Way::Given(channel), reads: Arc::default() }
+    pub fn with_channel(channel: tonic::transport::Channel) -> Self {
+        Self { way: Way::Given(channel), reads: Arc::default(), asked: Arc::default() }
     }
 
     /// What a status means; asks for what it does not say.
@@ -94,11 +99,11 @@ impl EtcdStore {
     }
 
     /// Opens a stream with one watch on it; answers once the server has confirmed it.
-    async fn begin(&self, request: &WatchRequest, member: &Member) -> Result<Opened> {
+    async fn begin(&self, request: &WatchRequest, member: &Channel) -> Result<Opened> {
         let lost = |status: Status| self.lost(&status, member);
         let (sender, receiver) = mpsc::unbounded_channel();
         sender.send(encode::watch_request(request)).map_err(unavailable)?;
-        let mut client = WatchClient::new(member.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
+        let mut client = WatchClient::new(member.clone()).max_decoding_message_size(MAX_MESSAGE);
         let mut requests = Request::new(UnboundedReceiverStream::new(receiver));
         // A member that is cut off from the others would never tell anything.
         requests.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
@@ -110,10 +115,16 @@ impl EtcdStore {
         Ok((sender, responses, created.header.unwrap_or_default()))
     }
 
-    /// Whether this member's reports of progress are true, and which one it is.
-    async fn reporter(&self, member: &Member) -> Result<(bool, u64)> {
-        let mut client = MaintenanceClient::new(member.channel.clone());
-        match client.status(pb::StatusRequest {}).await.map(Response::into_inner) {
+    /// Whether this member's reports of progress are true, and which one it is. Watches that begin together ask once.
+    async fn reporter(&self, member: &Channel) -> Result<(bool, u64)> {
+        let ask = || member.clone().ask(STATUS, framed(&pb::StatusRequest {})).boxed().shared();
+        let asked = {
+            let mut last = self.asked.lock();
+            let asked = last.as_ref().and_then(WeakShared::upgrade).unwrap_or_else(ask);
+            *last = asked.downgrade();
+            asked
+        };
+        match asked.await {
             Ok(status) => Ok((is_truthful(&status.version), status.header.unwrap_or_default().member_id)),
             Err(status) if is_lost(&status) => Err(self.lost(&status, member)),
             // Whoever serves keys and watches alone, or does not tell this client, is not believed.
@@ -122,7 +133,7 @@ impl EtcdStore {
     }
 
     /// What it means that a member fails, whom nobody asks again if it cannot answer.
-    fn lost(&self, status: &Status, member: &Member) -> Error {
+    fn lost(&self, status: &Status, member: &Channel) -> Error {
         if is_lost(status) {
             self.way.leave(member);
         }
@@ -132,10 +143,6 @@ impl EtcdStore {
 
 /// Requests to a watch's stream, its responses, and who began it at which revision.
 type Opened = (mpsc::UnboundedSender<pb::WatchRequest>, Streaming<pb::WatchResponse>, pb::ResponseHeader);
-
-pub(super) fn kv(channel: Channel) -> KvClient<Channel> {
-    KvClient::new(channel).max_decoding_message_size(MAX_MESSAGE)
-}
 
 fn unavailable(error: impl std::fmt::Display) -> Error {
     Error::Unavailable { reason: error.to_string() }
@@ -177,7 +184,7 @@ fn ask(requests: mpsc::UnboundedSender<pb::WatchRequest>) -> impl Fn() + Send + 
 /// A watch being read.
 struct Reading {
     store: EtcdStore,
-    member: Member,
+    member: Channel,
     /// At whose end the server may end the watch.
     _requests: mpsc::UnboundedSender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
@@ -254,20 +261,19 @@ impl Store for EtcdStore {
         let asked = request.revision().unwrap_or(0);
         match self.read(request).await {
             Ok(response) => Ok(encode::range_response(response, 0)),
-            Err(status) => Err(self.explain(status, asked, 0).await),
+            Err(status) => Err(Box::pin(self.explain(status, asked, 0)).await),
         }
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
         let lease = first_lease(&request);
-        let request = encode::txn_request(request);
-        let answer = self.way.write(|channel| Box::pin(async move { kv(channel).txn(request).await }));
-        match answer.await.map(Response::into_inner) {
+        let request = framed(&encode::txn_request(request));
+        match self.way.write(|member| member.ask::<pb::TxnResponse>(TXN, request)).await {
             Ok(response) => {
                 let at = encode::revision(response.header.as_ref());
                 Ok(encode::txn_response(response, at))
             }
-            Err(status) => Err(self.explain(status, 0, lease).await),
+            Err(status) => Err(Box::pin(self.explain(status, 0, lease)).await),
         }
     }
 
@@ -312,7 +318,7 @@ impl Store for EtcdStore {
 
     async fn compact(&self, revision: Revision) -> Result<()> {
         let request = pb::CompactionRequest { revision, physical: false };
-        match self.way.write(|channel| Box::pin(async move { kv(channel).compact(request).await })).await {
+        match self.way.write(|member| async move { KvClient::new(member).compact(request).await }).await {
             Ok(_) => Ok(()),
             Err(status) => Err(self.explain(status, revision, 0).await),
         }
@@ -326,7 +332,7 @@ impl Store for EtcdStore {
             | LeaseRequest::TimeToLive { id } => id,
             LeaseRequest::List => 0,
         };
-        match self.way.write(|channel| Box::pin(lease_call(channel, request))).await {
+        match self.way.write(|member| lease_call(member, request)).await {
             Ok(response) => response,
             Err(status) => Err(self.explain(status, 0, id).await),
         }
@@ -334,7 +340,7 @@ impl Store for EtcdStore {
 
     /// Of the member that is asked, which may answer nothing else meanwhile.
     async fn defragment(&self) -> Result<()> {
-        let mut client = MaintenanceClient::new(self.way.member().channel);
+        let mut client = MaintenanceClient::new(self.way.member());
         client.defragment(pb::DefragmentRequest {}).await.map(drop).map_err(unavailable)
     }
 
@@ -344,9 +350,8 @@ impl Store for EtcdStore {
     }
 
     async fn status(&self) -> Result<StoreStatus> {
-        let asked = |channel| async { MaintenanceClient::new(channel).status(pb::StatusRequest {}).await };
-        let status =
-            self.way.read(|channel| Box::pin(asked(channel))).await.map_err(unavailable)?.into_inner();
+        let asked = self.way.read(STATUS, framed(&pb::StatusRequest {}));
+        let status: pb::StatusResponse = asked.await.map_err(unavailable)?;
         let all = self.range(RangeRequest::new(KeyRange::All).count_only()).await?;
         let leases = match self.lease(LeaseRequest::List).await? {
             LeaseResponse::Leases(ids) => ids.len() as u64,

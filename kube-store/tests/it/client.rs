@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt};
 use kube_store::{
     Error, EtcdConfig, EtcdServer, EtcdStore, Member, MemoryStore, Store, StoreExt, WatchRequest,
 };
@@ -55,6 +56,37 @@ async fn another_member_answers_when_one_is_gone() {
     }
     let error = in_time(store.get("a")).await.unwrap_err().to_string();
     assert!(members.iter().all(|(url, _)| error.contains(url)), "all are named: {error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_comes_back_is_asked_again_and_unread_watches_hold_up_nothing() {
+    let kept = Arc::new(MemoryStore::new());
+    let (url, stop) = members(&kept, 1).await.remove(0);
+    let store = EtcdStore::connect(&url).await.unwrap();
+    let mut watch = store.watch(WatchRequest::key("a")).await.unwrap();
+    stop.cancel();
+    assert!(in_time(watch.next()).await.unwrap().is_err());
+    while in_time(store.get("a")).await.is_ok() {}
+    let listener = TcpListener::bind(url.trim_start_matches("http://")).await.unwrap();
+    tokio::spawn(EtcdServer::new(kept, Member::default()).serve(listener, CancellationToken::new()));
+    let unread = try_join_all((0..8).map(|_| store.watch(WatchRequest::key("a")))).await.unwrap();
+    for number in 0..4 {
+        let value = vec![number; 1 << 20];
+        in_time(store.put("a", value.clone())).await.unwrap();
+        assert_eq!(in_time(store.get("a")).await.unwrap().unwrap().value, value);
+    }
+    for watch in unread {
+        assert_eq!(in_time(watch.take(4).try_collect::<Vec<_>>()).await.unwrap().len(), 4);
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_falls_silent_is_given_up() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let store = EtcdStore::connect(format!("http://{}", listener.local_addr().unwrap())).await.unwrap();
+    tokio::time::pause();
+    let error = in_time(store.put("a", "1")).await.unwrap_err();
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,11 +6,14 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tonic::{Response, Status};
+use tonic::Status;
 
-use super::{Way, is_lost};
+use super::{Way, framed, is_lost};
 use crate::etcd::r#gen::etcdserverpb as pb;
-use crate::etcd::store::kv;
+
+/// The two calls that nearly all are.
+const RANGE: &str = "/etcdserverpb.KV/Range";
+pub(in crate::etcd) const TXN: &str = "/etcdserverpb.KV/Txn";
 
 /// How many questions are under way at once. Reads that come meanwhile wait for the end of one, and then go together.
 const QUESTIONS: usize = 2;
@@ -113,11 +116,7 @@ async fn together(way: &Way, reads: &[Read]) -> Result<Vec<pb::RangeResponse>, S
         request: Some(pb::request_op::Request::RequestRange(request.clone())),
     };
     let request = pb::TxnRequest { success: reads.iter().map(read).collect(), ..pb::TxnRequest::default() };
-    let answer = way.read(|channel| {
-        let request = request.clone();
-        Box::pin(async move { kv(channel).txn(request).await })
-    });
-    let pb::TxnResponse { header, responses, .. } = answer.await?.into_inner();
+    let pb::TxnResponse { header, responses, .. } = way.read(TXN, framed(&request)).await?;
     let found = responses.into_iter().filter_map(|response| match response.response {
         Some(pb::response_op::Response::ResponseRange(range)) => Some(pb::RangeResponse { header, ..range }),
         _ => None,
@@ -127,9 +126,5 @@ async fn together(way: &Way, reads: &[Read]) -> Result<Vec<pb::RangeResponse>, S
 
 /// Asks for a range by itself.
 pub(in crate::etcd) async fn range(way: &Way, request: pb::RangeRequest) -> Answer {
-    let answer = way.read(|channel| {
-        let request = request.clone();
-        Box::pin(async move { kv(channel).range(request).await })
-    });
-    answer.await.map(Response::into_inner)
+    way.read(RANGE, framed(&request)).await
 }
