@@ -56,8 +56,9 @@
 //!   `Workload` (`v1alpha1`), which are on, and `StorageVersionMigration` (`v1beta1`), which is off:
 //!   [`kinds::Kinds::configured`]. [`FeatureGates`] decide about fields alone: a gate that only loosens a check upstream,
 //!   as `HPAScaleToZero`, is not there, and a kind needs no gate.
-//! - Where a hundred or more watchers want the same changes, those that follow each other closely are sent together,
-//!   up to 20 µs for each watcher later, and 200 ms at most.
+//! - Where a hundred or more watchers want the same changes, those that follow each other closely are sent together, so that
+//!   writers keep their share of the processors: 20 µs later for each watcher that a thread has to serve, and four times that while changes
+//!   keep coming, 800 ms at most.
 //! - Servers have no Lease that names them, and tables are `meta.k8s.io/v1` alone; a `Scale` has none.
 //! - Protobuf bodies have to name their kind.
 //!
@@ -132,6 +133,7 @@ mod clock;
 mod config;
 pub mod convert;
 mod custom;
+mod dated;
 pub mod decode;
 pub mod discovery;
 mod encode;

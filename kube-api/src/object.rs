@@ -2,18 +2,17 @@
 //!
 //! An object is stored as the JSON that clients read, less its `resourceVersion`, which the store only knows once the write
 //! is done. Encoding puts `kind`, `apiVersion` and `metadata` first, so that the version can be spliced in at the first
-//! `"metadata":{` without parsing anything; it is done once, when the object enters a watch cache.
+//! `"metadata":{` without parsing anything ([`Dated`]).
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use kube_store::Revision;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use crate::dated::Dated;
 use crate::error::{Error, Result};
 
 const METADATA: &[u8] = b"\"metadata\":{";
-/// What metadata begins with once the version is in it.
-const VERSION: &[u8] = b"\"resourceVersion\":\"";
 /// What stored objects begin with, in this order.
 const FIRST: [&str; 3] = ["kind", "apiVersion", "metadata"];
 /// What stored metadata begins with if the object's fields have owners.
@@ -90,55 +89,14 @@ fn write_field(out: &mut Vec<u8>, key: &str, value: &Value) -> serde_json::Resul
     serde_json::to_writer(out, value)
 }
 
-/// Stored bytes with `prefix` before, the version in the metadata and `suffix` after.
-pub(crate) fn splice(stored: &[u8], revision: Revision, prefix: &[u8], suffix: &[u8]) -> Bytes {
-    let (head, tail) = stored.split_at(metadata_start(stored));
-    join(prefix, head, revision, tail, suffix)
-}
-
-/// The bytes that a client reads with another version, `prefix` before and `suffix` after.
-pub(crate) fn with_other_version(served: &[u8], revision: Revision, prefix: &[u8], suffix: &[u8]) -> Bytes {
-    let (head, tail) = served.split_at(metadata_start(served));
-    join(prefix, head, revision, after_version(tail).unwrap_or(tail), suffix)
-}
-
-/// The bytes that a client reads as they were stored.
-pub(crate) fn without_version(served: &[u8]) -> Bytes {
-    let (head, tail) = served.split_at(metadata_start(served));
-    Bytes::from([head, after_version(tail).unwrap_or(tail)].concat())
-}
-
-/// What comes after the version that metadata begins with.
-fn after_version(metadata: &[u8]) -> Option<&[u8]> {
-    let rest = metadata.strip_prefix(VERSION)?;
-    let (at, _) = rest.iter().enumerate().find(|(_, byte)| **byte == b'"')?;
-    let rest = rest.get(at + 1..)?;
-    Some(rest.strip_prefix(b",").unwrap_or(rest))
-}
-
 /// Where the first field of the metadata begins; 0 if there are none.
-fn metadata_start(object: &[u8]) -> usize {
+pub(crate) fn metadata_start(object: &[u8]) -> usize {
     object.windows(METADATA.len()).position(|w| w == METADATA).map_or(0, |at| at + METADATA.len())
 }
 
-fn join(prefix: &[u8], head: &[u8], revision: Revision, tail: &[u8], suffix: &[u8]) -> Bytes {
-    let version = if head.is_empty() { String::new() } else { version_field(revision, tail) };
-    let length = prefix.len() + head.len() + version.len() + tail.len() + suffix.len();
-    let mut out = BytesMut::with_capacity(length);
-    for part in [prefix, head, version.as_bytes(), tail, suffix] {
-        out.put_slice(part);
-    }
-    out.freeze()
-}
-
-fn version_field(revision: Revision, tail: &[u8]) -> String {
-    let comma = if tail.first() == Some(&b'}') { "" } else { "," };
-    format!("\"resourceVersion\":\"{revision}\"{comma}")
-}
-
 /// Stored bytes as the client reads them.
-pub(crate) fn with_version(stored: &[u8], revision: Revision) -> Bytes {
-    splice(stored, revision, b"", b"")
+pub(crate) fn with_version(stored: &Bytes, revision: Revision) -> Bytes {
+    Dated::new(stored.clone(), revision).bytes()
 }
 
 /// Stored bytes as a value with its version.
@@ -256,15 +214,5 @@ mod tests {
         let mut expected = object;
         expected["metadata"]["resourceVersion"] = json!("7");
         assert_eq!(served, expected);
-    }
-
-    #[test]
-    fn a_version_takes_the_place_of_another() {
-        for metadata in [json!({"name": "a", "labels": {"resourceVersion": "1"}}), json!({})] {
-            let stored = encode(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata})).unwrap();
-            let later = with_other_version(&with_version(&stored, 9), 10, b"<", b">");
-            assert_eq!(later, [b"<", &*with_version(&stored, 10), b">"].concat());
-            assert_eq!(without_version(&with_version(&stored, 9)), stored);
-        }
     }
 }

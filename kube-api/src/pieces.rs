@@ -6,6 +6,32 @@ use serde_json::Value;
 /// What one piece holds, in bytes. A client that does not read leaves a few of them waiting.
 pub(crate) const PIECE: usize = 16 * 1024;
 
+/// What a list has many of.
+pub(crate) trait Item {
+    /// How many bytes it has.
+    fn length(&self) -> usize;
+
+    /// Adds all of it to a piece.
+    fn write(&self, out: &mut Vec<u8>);
+
+    /// Adds its beginning to a piece, and answers the rest without copying it.
+    fn split(self, head: &mut Vec<u8>) -> Bytes;
+}
+
+impl Item for Bytes {
+    fn length(&self) -> usize {
+        self.len()
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self);
+    }
+
+    fn split(self, _: &mut Vec<u8>) -> Bytes {
+        self
+    }
+}
+
 /// Items one after another, with something before, between and after them.
 #[derive(Debug)]
 pub(crate) struct List<I> {
@@ -19,7 +45,7 @@ pub(crate) struct List<I> {
     tail: Option<Bytes>,
 }
 
-impl<I: Iterator<Item = Bytes>> List<I> {
+impl<I: Iterator<Item: Item>> List<I> {
     /// JSON that ends with a list: `fields` is an object, and the items are added to it under `name`.
     pub(crate) fn new(fields: &Value, name: &str, items: I) -> Self {
         let mut head = fields.to_string();
@@ -46,7 +72,7 @@ impl<I: Iterator<Item = Bytes>> List<I> {
     }
 }
 
-impl<I: Iterator<Item = Bytes>> Iterator for List<I> {
+impl<I: Iterator<Item: Item>> Iterator for List<I> {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
@@ -61,17 +87,17 @@ impl<I: Iterator<Item = Bytes>> Iterator for List<I> {
             if !std::mem::replace(&mut self.is_first, false) {
                 self.open.extend_from_slice(self.between);
             }
-            if item.len() >= PIECE / 2 {
-                self.whole = Some(item);
+            if item.length() >= PIECE / 2 {
+                self.whole = Some(item.split(&mut self.open));
                 break;
             }
             // Two bytes are left for the end.
-            if self.open.len() + item.len() + 2 > PIECE {
+            if self.open.len() + item.length() + 2 > PIECE {
                 let mut next = Vec::with_capacity(PIECE);
-                next.extend_from_slice(&item);
+                item.write(&mut next);
                 return Some(std::mem::replace(&mut self.open, next).into());
             }
-            self.open.extend_from_slice(&item);
+            item.write(&mut self.open);
         }
         let piece = std::mem::take(&mut self.open);
         if piece.is_empty() { self.whole.take() } else { Some(piece.into()) }

@@ -7,7 +7,7 @@ use kube_store::Revision;
 use serde_json::{Value, json};
 
 use crate::body::Body;
-use crate::cache::{ChangeKind, Entry};
+use crate::cache::Told;
 use crate::clock::Clock;
 use crate::encode::{self, Format, Frames, Heading};
 use crate::kinds::Kind;
@@ -102,15 +102,10 @@ impl Presenter {
     }
 
     /// A change as an event of a watch. Those that are `live` reach everybody who watches at the same time.
-    pub(crate) fn change(
-        &mut self,
-        kind: &Kind,
-        change: (ChangeKind, &Arc<Entry>),
-        live: Option<&Frames>,
-    ) -> Option<Bytes> {
-        let (change, entry) = change;
+    pub(crate) fn change(&mut self, kind: &Kind, told: &Told, live: Option<&Frames>) -> Option<Bytes> {
+        let (change, entry) = (told.kind, &told.entry);
         if self.is_plain() && self.format == Format::Json {
-            return Some(entry.frame(change));
+            return Some(told.line());
         }
         let form = (self.form, self.format);
         let mut encode = || {

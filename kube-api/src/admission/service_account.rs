@@ -11,7 +11,6 @@ use crate::object::{list, text};
 
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const VOLUME: &str = "kube-api-access-";
-const MIRROR: &str = "/metadata/annotations/kubernetes.io~1config.mirror";
 
 #[derive(Debug)]
 pub(super) struct ServiceAccount {
@@ -35,7 +34,7 @@ impl Admission for ServiceAccount {
         if debugs(review) {
             return Ok(());
         }
-        if object.pointer(MIRROR).is_some() {
+        if is_mirror(object) {
             return mirror(review, object);
         }
         let given = text(object, "/spec/serviceAccountName");
@@ -65,12 +64,16 @@ impl Admission for ServiceAccount {
         _old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let own = |pod: &&Value| pod.pointer(MIRROR).is_none() && mountable::uses_secrets(pod);
+        let own = |pod: &&Value| !is_mirror(pod) && mountable::uses_secrets(pod);
         let Some(pod) = object.filter(own) else { return Ok(()) };
         let account = self.account(review, text(pod, "/spec/serviceAccountName"), lookup).await?;
         let refusal = mountable::refusal(&account, pod, debugs(review));
         refusal.map_or(Ok(()), |detail| Err(Error::forbidden(review.target(), detail)))
     }
+}
+
+fn is_mirror(pod: &Value) -> bool {
+    pod["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some()
 }
 
 /// Whether containers come to a pod that runs.

@@ -1,6 +1,6 @@
 //! What differs between two values.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
@@ -114,7 +114,7 @@ pub(super) fn maps(
 
 /// What changes in a list whose items have names, in whatever order they are. Items of one name belong together.
 fn lists(old: &[Value], new: &[Value], shape: Shape<'_>) -> Changes {
-    let mut named: HashMap<String, [Vec<&Value>; 2]> = HashMap::new();
+    let mut named: BTreeMap<String, [Vec<&Value>; 2]> = BTreeMap::new();
     for (side, list) in [old, new].into_iter().enumerate() {
         for item in list {
             if let Some(element) = shape.element(item)

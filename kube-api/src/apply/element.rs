@@ -3,6 +3,7 @@
 //! `f:name` is a field of an object, `k:{"name":"a"}` the item of a list with these keys, `v:"a"` the item that is this value, and `i:0`
 //! the item at this place.
 
+use serde::Serializer;
 use serde_json::{Map, Value};
 
 use crate::schema::Schema;
@@ -26,9 +27,10 @@ pub(super) fn keyed(item: &Value, keys: &[String], schema: &Schema) -> Option<St
     let mut found: Vec<(&str, &Value)> =
         keys.iter().filter_map(|key| Some((key.as_str(), value(key)?))).collect();
     found.sort_by_key(|(key, _)| *key);
-    let parts: Vec<String> =
-        found.iter().map(|(key, value)| format!("{}:{value}", Value::from(*key))).collect();
-    (!parts.is_empty()).then(|| format!("k:{{{}}}", parts.join(",")))
+    let mut element = Vec::with_capacity(64);
+    element.extend_from_slice(b"k:");
+    serde_json::Serializer::new(&mut element).collect_map(found.iter().copied()).ok()?;
+    String::from_utf8(element).ok().filter(|_| !found.is_empty())
 }
 
 /// An element as somebody else wrote it, in the form in which it is written here; `None`: of no known type.

@@ -7,32 +7,12 @@ use std::ops::Bound;
 use bytes::Bytes;
 use kube_store::Revision;
 
-use crate::object;
+use crate::dated::Dated;
 
 /// Bytes that may wait for the watch. Beyond them nothing is answered from here until it has caught up.
 const BUDGET: usize = 8 * 1024 * 1024;
 /// About what a write takes besides its key and its object, in bytes.
 const OVERHEAD: usize = 128;
-
-/// An object that is at hand.
-#[derive(Debug, Clone)]
-pub(crate) struct Near {
-    pub(crate) revision: Revision,
-    bytes: Bytes,
-    /// Whether the bytes are those that clients read, with the version in them.
-    is_served: bool,
-}
-
-impl Near {
-    pub(super) fn served(revision: Revision, bytes: Bytes) -> Self {
-        Self { revision, bytes, is_served: true }
-    }
-
-    /// The bytes as they are in the store.
-    pub(crate) fn stored(self) -> Bytes {
-        if self.is_served { object::without_version(&self.bytes) } else { self.bytes }
-    }
-}
 
 /// Writes by key, each with its revision and what was stored; `None`: it was deleted.
 #[derive(Debug, Default)]
@@ -83,9 +63,9 @@ impl Ahead {
     }
 
     /// The last write of a key; `Some(None)`: it was deleted.
-    pub(super) fn get(&self, key: &[u8]) -> Option<Option<Near>> {
+    pub(super) fn get(&self, key: &[u8]) -> Option<Option<Dated>> {
         let (revision, stored) = self.writes.get(key)?;
-        Some(stored.clone().map(|bytes| Near { revision: *revision, bytes, is_served: false }))
+        Some(stored.clone().map(|bytes| Dated::new(bytes, *revision)))
     }
 
     /// Whether anything below a prefix waits for the watch.
@@ -107,7 +87,7 @@ mod tests {
         ahead.wrote(key.clone(), 4, None);
         let known = ahead.get(&key).unwrap().unwrap();
         assert_eq!(
-            (known.revision, known.stored()),
+            (known.revision, known.stored),
             (5, stored),
             "the later one counts, whichever is told first"
         );

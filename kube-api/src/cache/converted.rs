@@ -18,8 +18,10 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio_util::sync::CancellationToken;
 
+use super::change::{Change, ChangeKind};
 use super::driver::{Cache, Shared};
-use super::entry::{Change, ChangeKind, Entry, Filter};
+use super::entry::Entry;
+use super::filter::Filter;
 use super::state::Start;
 use super::watcher::{Delivery, Watcher};
 use crate::config::Config;
@@ -132,7 +134,7 @@ impl Shared {
     /// Converts what is not here already.
     async fn convert_new(&self, source: &Source, entries: Vec<Changed>) -> Result<Vec<Arc<Entry>>> {
         let known = |(_, entry): &Changed| {
-            self.state.lock().get(&entry.key).filter(|known| known.revision == entry.revision).cloned()
+            self.state.lock().get(&entry.key).filter(|known| known.revision() == entry.revision()).cloned()
         };
         let known: Vec<Option<Arc<Entry>>> = entries.iter().map(known).collect();
         let new = entries.into_iter().zip(&known).filter(|(_, known)| known.is_none());
@@ -151,7 +153,7 @@ impl Shared {
             if !take(&mut watcher, &mut waiting) {
                 return Ok(());
             }
-            let complete = waiting.partition_point(|(_, entry): &Changed| entry.revision <= revision);
+            let complete = waiting.partition_point(|(_, entry): &Changed| entry.revision() <= revision);
             let changes: Vec<Changed> = waiting.drain(..complete).collect();
             self.show(source, changes, revision).await?;
             if std::mem::take(&mut is_due) {
@@ -176,12 +178,12 @@ impl Shared {
         for (kind, entry) in changes {
             let previous = state.get(&entry.key).cloned();
             let next = match (kind, &previous) {
-                (ChangeKind::Deleted, Some(last)) => Some(Arc::new(last.redated(entry.revision))),
+                (ChangeKind::Deleted, Some(last)) => Some(Arc::new(last.redated(entry.revision()))),
                 (ChangeKind::Deleted, None) => None,
                 _ => converted.next(),
             };
             if let Some(next) = next {
-                let change = Change { revision: entry.revision, kind, entry: next, previous };
+                let change = Change { revision: entry.revision(), kind, entry: next, previous };
                 state.apply(change, self.ring_bytes);
             }
         }
@@ -199,24 +201,24 @@ impl Shared {
                 |(_, entry): &Changed| serde_json::from_slice(&entry.bytes()).map_err(Error::internal);
             let objects: Vec<Value> = some.iter().map(decode).collect::<Result<_>>()?;
             let objects = convert::all(&*source.converter, objects, &version, &*source.services).await?;
-            for ((change, entry), object) in some.iter().zip(&objects) {
-                converted.push(self.entry_of(*change, entry, &object::encode(object)?)?);
+            for ((_, entry), object) in some.iter().zip(&objects) {
+                converted.push(self.entry_of(entry, object::encode(object)?)?);
             }
         }
         Ok(converted)
     }
 
-    fn entry_of(&self, change: ChangeKind, entry: &Arc<Entry>, converted: &Bytes) -> Result<Arc<Entry>> {
-        if object::with_version(converted, entry.revision) == entry.bytes() {
+    fn entry_of(&self, entry: &Arc<Entry>, converted: Bytes) -> Result<Arc<Entry>> {
+        if converted == entry.object.stored {
             return Ok(Arc::clone(entry));
         }
-        Entry::new(&self.kind, entry.key.clone(), converted, entry.revision, change).map(Arc::new)
+        Entry::new(&self.kind, entry.key.clone(), converted, entry.revision()).map(Arc::new)
     }
 }
 
 fn changed(delivery: Delivery) -> Option<Changed> {
     match delivery {
-        Delivery::Change(kind, entry) => Some((kind, entry)),
+        Delivery::Change(told) => Some((told.kind, Arc::clone(&told.entry))),
         Delivery::Bookmark(_) => None,
     }
 }

@@ -6,20 +6,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use kube_store::{
-    EventKind, Revision, Store, StoreExt, WatchProgress, WatchRequest, WatchResponse, WatchStream,
+    EventKind, KeyValue, Revision, Store, StoreExt, WatchProgress, WatchRequest, WatchResponse, WatchStream,
 };
 use parking_lot::Mutex;
-use serde_json::{Map, Value};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::ahead::Near;
+use super::change::{Change, ChangeKind};
 use super::converted::Source;
-use super::entry::{Change, ChangeKind, Entry, Filter};
-use super::state::{Queue, Sizes, Start, State};
+use super::entry::Entry;
+use super::feed::Queue;
+use super::filter::Filter;
+use super::state::{Sizes, Start, State};
 use super::watcher::Watcher;
 use crate::config::Config;
+use crate::dated::Dated;
 use crate::error::{Error, Result};
 use crate::kinds::Kind;
 use crate::metrics::{MICRO, Spread};
@@ -137,9 +139,9 @@ impl Cache {
         self.0.state.lock().goes_on()
     }
 
-    /// The bytes of an object as clients read them, and which revision of it that is.
-    pub(crate) fn newest(&self, key: &[u8]) -> Option<(Revision, Bytes)> {
-        self.0.state.lock().newest(key).map(|entry| (entry.revision, entry.bytes()))
+    /// An object as the store's watch has last shown it.
+    pub(crate) fn newest(&self, key: &[u8]) -> Option<Dated> {
+        self.0.state.lock().newest(key).map(|entry| entry.object.clone())
     }
 
     /// `false` if it is known that nothing lies below a prefix.
@@ -153,19 +155,18 @@ impl Cache {
     }
 
     /// The object with everything that this server has written; `None`: only the store can tell.
-    pub(crate) fn near(&self, key: &[u8]) -> Option<Near> {
+    pub(crate) fn near(&self, key: &[u8]) -> Option<Dated> {
         self.0.state.lock().near(key)
     }
 
     /// The same for all objects below a prefix, with their keys.
-    pub(crate) fn all_near(&self, prefix: &Bytes) -> Option<Vec<(Bytes, Near)>> {
+    pub(crate) fn all_near(&self, prefix: &Bytes) -> Option<Vec<(Bytes, Dated)>> {
         self.0.state.lock().all_near(prefix)
     }
 
-    /// The labels of an object, if it is here.
-    pub(crate) fn labels(&self, key: &[u8]) -> Option<Map<String, Value>> {
-        let entry = self.0.state.lock().get(key).cloned()?;
-        Some(entry.labels())
+    /// An object, if it is here.
+    pub(crate) fn entry(&self, key: &[u8]) -> Option<Arc<Entry>> {
+        self.0.state.lock().get(key).cloned()
     }
 
     /// How many bytes an object has; none if it is not here.
@@ -271,10 +272,8 @@ impl Shared {
         if range.revision < stream.revision() {
             stream = self.store.watch(request().from_revision(range.revision + 1)).await?;
         }
-        let parse = |kv: &kube_store::KeyValue| {
-            self.entry(kv.key.clone(), &kv.value, kv.mod_revision, ChangeKind::Added)
-        };
-        let entries: Vec<Arc<Entry>> = range.kvs.iter().filter_map(parse).map(Arc::new).collect();
+        let entries: Vec<Arc<Entry>> =
+            range.kvs.into_iter().filter_map(|kv| self.entry(kv)).map(Arc::new).collect();
         // The revision of an empty store is 0 in some stores; the readers' "ready" is 1.
         let revision = range.revision.max(1);
         self.state.lock().reset(revision, entries);
@@ -318,7 +317,7 @@ impl Shared {
             let entry = match (kind, &previous) {
                 (ChangeKind::Deleted, None) => None,
                 (ChangeKind::Deleted, Some(last)) => Some(last.redated(response.revision)),
-                _ => self.entry(event.kv.key, &event.kv.value, response.revision, kind),
+                _ => self.entry(KeyValue { mod_revision: response.revision, ..event.kv }),
             };
             if let Some(entry) = entry.map(Arc::new) {
                 state.apply(Change { revision: response.revision, kind, entry, previous }, self.ring_bytes);
@@ -333,9 +332,8 @@ impl Shared {
         self.announce(revision);
     }
 
-    /// The key is copied, since it may be a part of the store's whole answer.
-    fn entry(&self, key: Bytes, stored: &[u8], revision: Revision, kind: ChangeKind) -> Option<Entry> {
-        let entry = Entry::new(&self.kind, Bytes::copy_from_slice(&key), stored, revision, kind);
+    fn entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Entry> {
+        let entry = Entry::new(&self.kind, key.clone(), value, mod_revision);
         entry.inspect_err(|error| tracing::error!(?key, %error, "a stored object cannot be read")).ok()
     }
 }

@@ -7,12 +7,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use kube_store::Revision;
-use tokio::sync::mpsc;
 
-use super::ahead::{Ahead, Near};
+use super::ahead::Ahead;
+use super::audience::Audience;
+use super::change::{Change, ChangeKind, Told};
 use super::counts::Counts;
-use super::entry::{Change, ChangeKind, Entry, Filter};
+use super::entry::Entry;
+use super::feed::Queue;
+use super::filter::Filter;
 use super::watcher::{Delivery, Watcher};
+use crate::dated::Dated;
 use crate::error::{Error, Result};
 
 /// Where a watch begins.
@@ -24,17 +28,6 @@ pub(crate) enum Start {
     After(Revision),
     /// With what comes next.
     Now,
-}
-
-#[derive(Debug)]
-struct Listener {
-    filter: Arc<Filter>,
-    sender: mpsc::Sender<Delivery>,
-    /// Bytes in the queue, and how many there may be before the next change.
-    waiting: Arc<AtomicUsize>,
-    budget: usize,
-    bookmarks: bool,
-    after: Revision,
 }
 
 /// How much a cache holds.
@@ -50,13 +43,6 @@ pub(crate) struct Sizes {
     pub(crate) counts: Counts,
 }
 
-/// What may wait for one watcher.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Queue {
-    pub(super) changes: usize,
-    pub(super) bytes: usize,
-}
-
 /// The objects of one kind at a revision, and how they came to be.
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -68,7 +54,7 @@ pub(crate) struct State {
     ring_bytes: usize,
     /// Changes up to this one are forgotten.
     forgotten: Revision,
-    listeners: Vec<Listener>,
+    audience: Audience,
     /// How many of them wanted the last change.
     crowd: Arc<AtomicUsize>,
     ahead: Ahead,
@@ -100,7 +86,7 @@ impl State {
         self.bytes = self.objects.values().map(|entry| entry.length()).sum();
         self.ring.clear();
         self.ring_bytes = 0;
-        self.listeners.clear();
+        self.cut();
         self.counts.lists += 1;
         (self.revision, self.forgotten) = (revision, revision);
         self.ahead.reached(revision);
@@ -146,22 +132,22 @@ impl State {
     }
 
     /// The object with everything that this server has written; `None`: it is not here.
-    pub(super) fn near(&self, key: &[u8]) -> Option<Near> {
+    pub(super) fn near(&self, key: &[u8]) -> Option<Dated> {
         if !self.is_whole() {
             return None;
         }
-        let shown = || self.objects.get(key).map(|entry| Near::served(entry.revision, entry.bytes()));
+        let shown = || self.objects.get(key).map(|entry| entry.object.clone());
         self.ahead.get(key).unwrap_or_else(shown)
     }
 
     /// All objects below a prefix with their keys; `None`: some may be missing.
-    pub(super) fn all_near(&self, prefix: &Bytes) -> Option<Vec<(Bytes, Near)>> {
+    pub(super) fn all_near(&self, prefix: &Bytes) -> Option<Vec<(Bytes, Dated)>> {
         if !self.is_whole() || self.ahead.touches(prefix) {
             return None;
         }
         let from = (Bound::Included(prefix.clone()), Bound::Unbounded);
         let range = self.objects.range::<Bytes, _>(from).take_while(|(key, _)| key.starts_with(prefix));
-        Some(range.map(|(key, e)| (key.clone(), Near::served(e.revision, e.bytes()))).collect())
+        Some(range.map(|(key, e)| (key.clone(), e.object.clone())).collect())
     }
 
     pub(super) fn apply(&mut self, change: Change, budget: usize) {
@@ -175,13 +161,9 @@ impl State {
         self.bytes = (self.bytes + length).saturating_sub(before.map_or(0, |entry| entry.length()));
         self.revision = change.revision;
         self.counts.changes += 1;
-        let (cut, mut crowd) = (&mut self.counts.cut, 0);
-        self.listeners.retain(|l| {
-            let stays = l.offer(&change, &mut crowd);
-            *cut += u64::from(!stays && !l.sender.is_closed());
-            stays
-        });
-        self.crowd.store(crowd, Ordering::Relaxed);
+        let reach = self.audience.tell(&change);
+        self.counts.cut += reach.cut as u64;
+        self.crowd.store(reach.told, Ordering::Relaxed);
         self.ring_bytes += change.entry.size();
         self.ring.push_back(change);
         while self.ring_bytes > budget && self.ring.len() > 1 {
@@ -193,19 +175,19 @@ impl State {
 
     /// How much there is.
     pub(super) fn sizes(&self) -> Sizes {
-        let (objects, watchers) = (self.objects.len(), self.listeners.len());
+        let (objects, watchers) = (self.objects.len(), self.audience.watchers());
         let (bytes, history, revision, counts) = (self.bytes, self.ring_bytes, self.revision, self.counts);
         Sizes { objects, bytes, history, watchers, revision, counts }
     }
 
     /// Bytes that wait for watchers.
     pub(super) fn queued(&self) -> usize {
-        self.listeners.iter().map(|listener| listener.waiting.load(Ordering::Relaxed)).sum()
+        self.audience.queued()
     }
 
     /// Ends all watches. Who still wants to know begins again.
     pub(super) fn cut(&mut self) {
-        self.listeners.clear();
+        self.audience = Audience::default();
     }
 
     /// Everything up to this revision is known.
@@ -216,11 +198,7 @@ impl State {
 
     /// Tells the watchers that asked for it how far they are.
     pub(super) fn bookmark(&mut self) {
-        let revision = self.revision;
-        self.listeners.retain(|l| {
-            let due = l.bookmarks && revision > l.after;
-            !l.sender.is_closed() && (!due || l.sender.try_send(Delivery::Bookmark(revision)).is_ok())
-        });
+        self.counts.cut += self.audience.bookmark(self.revision).cut as u64;
     }
 
     /// The objects that match, after a key, up to a limit; and whether there are more. The count of the rest is exact
@@ -245,11 +223,11 @@ impl State {
         queue: Queue,
     ) -> Result<Watcher> {
         self.goes_on()?;
-        let filter = Arc::new(filter);
         let (initial, after) = match start {
             Start::Current => {
                 let (entries, _) = self.list(&filter, 0);
-                (entries.into_iter().map(|e| Delivery::Change(ChangeKind::Added, e)).collect(), self.revision)
+                let added = entries.into_iter().map(|entry| Arc::new(Told::new(ChangeKind::Added, entry)));
+                (added.map(Delivery::Change).collect(), self.revision)
             }
             Start::Now => (VecDeque::new(), self.revision),
             Start::After(revision) if revision < self.forgotten => {
@@ -258,33 +236,12 @@ impl State {
             }
             Start::After(revision) => {
                 let missed = self.ring.iter().filter(|c| c.revision > revision);
-                let missed = missed.filter_map(|c| filter.deliver(c)).map(|(k, e)| Delivery::Change(k, e));
+                let missed = missed.filter_map(|c| Some(Delivery::Change(c.told(filter.view(c)?))));
                 (missed.collect(), revision.max(self.revision))
             }
         };
         self.counts.initial += initial.len() as u64;
-        let (sender, receiver) = mpsc::channel(queue.changes);
-        let (waiting, budget) = (Arc::new(AtomicUsize::new(0)), queue.bytes);
-        let watcher =
-            Watcher::new(self.revision, initial, receiver, Arc::clone(&waiting), Arc::clone(&self.crowd));
-        self.listeners.push(Listener { filter, sender, waiting, budget, bookmarks, after });
-        Ok(watcher)
-    }
-}
-
-impl Listener {
-    /// Hands over a change that it wants; `false` when it is gone or does not keep up.
-    fn offer(&self, change: &Change, crowd: &mut usize) -> bool {
-        if change.revision <= self.after {
-            return !self.sender.is_closed();
-        }
-        match self.filter.deliver(change) {
-            Some((kind, entry)) => {
-                *crowd += 1;
-                let fits = self.waiting.fetch_add(entry.size(), Ordering::Relaxed) <= self.budget;
-                fits && self.sender.try_send(Delivery::Change(kind, entry)).is_ok()
-            }
-            None => !self.sender.is_closed(),
-        }
+        let source = self.audience.source(filter, bookmarks, queue);
+        Ok(Watcher::new([self.revision, after], initial, source, Arc::clone(&self.crowd)))
     }
 }

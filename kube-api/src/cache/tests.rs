@@ -6,10 +6,13 @@ use futures::future::join_all;
 use kube_store::{MemoryStore, Store, StoreExt};
 use tokio_util::sync::CancellationToken;
 
-use super::Cache;
+use super::change::Change;
+use super::feed::Queue;
 use super::state::State;
+use super::{Cache, ChangeKind, Delivery, Entry, Filter, Start, Watcher};
 use crate::config::Config;
 use crate::kinds::Kinds;
+use crate::selector::{FieldSelector, LabelSelector};
 
 /// Writes objects and waits for each to show, while others do the same.
 async fn write_and_wait() {
@@ -44,8 +47,11 @@ async fn bytes_are_shared_of_the_revision_that_is_asked_for() {
     let revision = store.put("/x/a", r#"{"metadata":{"name":"a"}}"#).await.expect("written");
     cache.wait_for(revision).await.expect("it shows");
     let expected = format!(r#"{{"metadata":{{"resourceVersion":"{revision}","name":"a"}}}}"#);
-    assert_eq!(cache.newest(b"/x/a"), Some((revision, expected.into())));
-    assert_eq!(cache.newest(b"/x/b"), None);
+    let known = cache.newest(b"/x/a").expect("it is there");
+    assert_eq!((known.revision, known.bytes()), (revision, expected.into()));
+    let stored = store.get("/x/a").await.expect("read").expect("it is there");
+    assert_eq!(known.stored.as_ptr(), stored.value.as_ptr(), "the store's own bytes");
+    assert!(cache.newest(b"/x/b").is_none());
     stop.cancel();
 }
 
@@ -81,4 +87,52 @@ fn those_who_wait_do_not_lock_out_what_they_wait_for() {
         done.send(())
     });
     ended.recv_timeout(Duration::from_secs(120)).expect("no deadlock");
+}
+
+/// A cache of pods with watchers of these field selectors.
+fn watched<const N: usize>(selectors: [&str; N]) -> (State, [Watcher; N]) {
+    let kind = Kinds::builtin().find("", "v1", "pods").expect("it is built in");
+    let (mut state, room) = (State::default(), Queue { changes: 100, bytes: usize::MAX });
+    state.reset(1, []);
+    let watchers = selectors.map(|selector| {
+        let fields = FieldSelector::parse(selector).expect("a selector");
+        let filter =
+            Filter { kind: Arc::clone(kind), prefix: "/".into(), labels: LabelSelector::default(), fields };
+        state.watch(filter, Start::Now, false, room).expect("it begins")
+    });
+    (state, watchers)
+}
+
+fn place(state: &mut State, node: &str, revision: i64) {
+    let kind = Kinds::builtin().find("", "v1", "pods").expect("it is built in");
+    let stored = format!(r#"{{"metadata":{{"name":"p"}},"spec":{{"nodeName":"{node}"}}}}"#);
+    let entry = Arc::new(Entry::new(kind, "/p".into(), stored.into(), revision).expect("it is read"));
+    let previous = state.get(b"/p").cloned();
+    let kind = if previous.is_some() { ChangeKind::Modified } else { ChangeKind::Added };
+    state.apply(Change { revision, kind, entry, previous }, usize::MAX);
+}
+
+fn told(watcher: &mut Watcher) -> String {
+    let word = |delivery: Delivery| match &delivery {
+        Delivery::Change(told) => format!("{}{}", &told.kind.name()[..1], delivery.revision()),
+        Delivery::Bookmark(revision) => revision.to_string(),
+    };
+    std::iter::from_fn(|| watcher.waiting().ok()).map(word).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn watchers_of_one_value_see_objects_come_and_go() {
+    let (a, other) = ("spec.nodeName=a", "spec.nodeName!=a");
+    let selectors = [a, a, "spec.nodeName=b", "spec.nodeName=", other, "metadata.name=p,spec.nodeName=b", ""];
+    let (mut state, mut watchers) = watched(selectors);
+    for (revision, node) in (2..).zip(["", "a", "a", "b"]) {
+        place(&mut state, node, revision);
+    }
+    let expected = ["A3 M4 D5", "A3 M4 D5", "A5", "A2 D3", "A2 D3 A5", "A5", "A2 M3 M4 M5"];
+    assert!(state.queued() > 0);
+    assert_eq!(watchers.each_mut().map(told), expected);
+    assert_eq!((state.sizes().watchers, state.queued()), (7, 0));
+    place(&mut state, "b", 6);
+    drop(watchers);
+    assert_eq!((state.sizes().watchers, state.queued()), (0, 0));
 }

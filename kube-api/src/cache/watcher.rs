@@ -6,17 +6,48 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kube_store::Revision;
-use tokio::sync::mpsc::{self, error::TryRecvError};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::sync::mpsc::error::TryRecvError;
+use tokio::time::sleep;
 
-use super::entry::{ChangeKind, Entry};
+use super::change::Told;
+use super::feed::{Feed, Place};
+
+/// About what it takes to send something to one watcher.
+const SENDING: Duration = Duration::from_micros(20);
+/// For how many rounds of sending to all of them watchers rest while changes keep coming.
+const REST: u32 = 3;
 
 /// What a watcher gets.
 #[derive(Debug, Clone)]
 pub(crate) enum Delivery {
     /// An object came, changed or went.
-    Change(ChangeKind, Arc<Entry>),
+    Change(Arc<Told>),
     /// Nothing up to this revision is missing.
     Bookmark(Revision),
+}
+
+impl Delivery {
+    pub(super) fn revision(&self) -> Revision {
+        match self {
+            Self::Change(told) => told.entry.revision(),
+            Self::Bookmark(revision) => *revision,
+        }
+    }
+
+    /// About what it keeps in memory.
+    pub(super) fn size(&self) -> usize {
+        if let Self::Change(told) = self { told.entry.size() } else { size_of::<Self>() }
+    }
+}
+
+/// What watchers of the same objects share with the cache.
+#[derive(Debug, Default)]
+pub(super) struct Source {
+    pub(super) feed: Mutex<Feed>,
+    pub(super) news: Notify,
 }
 
 /// A queue of deliveries: first what there is, then what comes.
@@ -25,56 +56,89 @@ pub(crate) struct Watcher {
     /// Revision of the initial deliveries.
     pub(crate) revision: Revision,
     initial: VecDeque<Delivery>,
-    receiver: mpsc::Receiver<Delivery>,
-    /// Bytes in the queue.
-    waiting: Arc<AtomicUsize>,
+    /// What comes is told if it is later than this.
+    after: Revision,
+    source: Arc<Source>,
+    /// `None`: nothing more comes from there.
+    place: Option<Place>,
+    taken: VecDeque<Delivery>,
     /// How many watchers got the last change.
     crowd: Arc<AtomicUsize>,
 }
 
 impl Watcher {
     pub(super) fn new(
-        revision: Revision,
+        [revision, after]: [Revision; 2],
         initial: VecDeque<Delivery>,
-        receiver: mpsc::Receiver<Delivery>,
-        waiting: Arc<AtomicUsize>,
+        source: Arc<Source>,
         crowd: Arc<AtomicUsize>,
     ) -> Self {
-        Self { revision, initial, receiver, waiting, crowd }
+        let place = Some(source.feed.lock().join());
+        Self { revision, initial, after, source, place, taken: VecDeque::new(), crowd }
     }
 
     /// The next of the initial deliveries.
     pub(crate) fn initial(&mut self) -> Option<Delivery> {
-        self.initial.pop_front()
+        let next = self.initial.pop_front();
+        if next.is_none() {
+            self.initial.shrink_to_fit();
+        }
+        next
     }
 
     /// What has come already.
     pub(crate) fn waiting(&mut self) -> Result<Delivery, TryRecvError> {
-        let delivery = self.receiver.try_recv()?;
-        self.count(&delivery);
-        Ok(delivery)
+        loop {
+            match self.taken.pop_front() {
+                Some(delivery) if delivery.revision() > self.after => return Ok(delivery),
+                Some(_) => continue,
+                None => {}
+            }
+            let place = self.place.ok_or(TryRecvError::Disconnected)?;
+            self.place = self.source.feed.lock().read(place, &mut self.taken);
+            if self.place == Some(place) {
+                return Err(TryRecvError::Empty);
+            }
+        }
     }
 
-    /// How long to let changes gather after some were sent. Each sending is a system call for each watcher, so thousands of them would
-    /// leave writers no time; a few dozen never rest, and nobody does before the first change after a quiet time.
-    pub(crate) fn rest(&self) -> Option<Duration> {
+    /// Lets changes gather after some were sent. Each sending is a system call for each watcher, so thousands of them would leave writers
+    /// no time; a few dozen never rest, and nobody does before the first change after a quiet time.
+    pub(crate) async fn rest(&self) {
         let crowd = self.crowd.load(Ordering::Relaxed).min(10_000);
-        (crowd >= 100).then(|| Duration::from_micros(20 * crowd as u64))
-    }
-
-    fn count(&self, delivery: &Delivery) {
-        if let Delivery::Change(_, entry) = delivery {
-            self.waiting.fetch_sub(entry.size(), Ordering::Relaxed);
+        if crowd < 100 {
+            return;
+        }
+        let round = SENDING * u32::try_from(crowd / Handle::current().metrics().num_workers()).unwrap_or(0);
+        sleep(round).await;
+        // Changes come faster than rounds could bring them one by one.
+        if self.place.is_some_and(|place| self.source.feed.lock().after(place) > 1) {
+            sleep(round * REST).await;
         }
     }
 
     /// What comes next; `None` when the watcher was cut.
     pub(crate) async fn next(&mut self) -> Option<Delivery> {
-        if let Some(delivery) = self.initial.pop_front() {
+        tokio::task::coop::consume_budget().await;
+        if let Some(delivery) = self.initial() {
             return Some(delivery);
         }
-        let delivery = self.receiver.recv().await?;
-        self.count(&delivery);
-        Some(delivery)
+        let source = Arc::clone(&self.source);
+        loop {
+            // Before the look, so that nothing comes in between.
+            let news = source.news.notified();
+            match self.waiting() {
+                Err(TryRecvError::Empty) => news.await,
+                delivery => return delivery.ok(),
+            }
+        }
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        if let Some(place) = self.place {
+            self.source.feed.lock().leave(place);
+        }
     }
 }

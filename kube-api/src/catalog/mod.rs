@@ -54,9 +54,9 @@ impl Catalog {
 
     /// All watch caches, each with its group and plural.
     pub(crate) fn caches(&self) -> impl Iterator<Item = (&str, &str, &Cache)> {
-        self.resources
-            .iter()
-            .map(|((group, plural), resource)| (group.as_str(), plural.as_str(), &resource.cache))
+        let caches =
+            self.resources.values().map(|resource| (&resource.cache.kind().storage, &resource.cache));
+        caches.map(|(storage, cache)| (&*storage.group, &*storage.plural, cache))
     }
 
     /// Ends all watches, in every version.
@@ -69,6 +69,6 @@ impl Catalog {
 
     /// The kind of this name, in the version that comes first.
     pub(crate) fn resource(&self, group: &str, plural: &str) -> Option<Arc<Kind>> {
-        self.kinds.iter().find(|kind| kind.group == group && kind.plural == plural).cloned()
+        self.kinds.first(group, plural).cloned()
     }
 }

@@ -1,5 +1,6 @@
 //! Stored resources: what one or more versions of a kind share.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -7,11 +8,11 @@ use super::converted::Converted;
 use crate::cache::Cache;
 use crate::kinds::{Kind, Kinds};
 
-/// Group and plural that objects are stored under.
-pub(super) type Place = (String, String);
+/// Group and plural that objects are stored under; the group without a name is none.
+pub(super) type Place = (Option<Cow<'static, str>>, Cow<'static, str>);
 
 pub(super) fn place(kind: &Kind) -> Place {
-    (kind.storage.group.to_string(), kind.storage.plural.to_string())
+    (Some(kind.storage.group.clone()).filter(|group| !group.is_empty()), kind.storage.plural.clone())
 }
 
 /// The versions that share a watch cache.

@@ -79,7 +79,7 @@ mod tests {
     fn entry(size: usize) -> Arc<Entry> {
         let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
         let stored = format!(r#"{{"metadata":{{"name":"a"}},"data":{{"a":"{}"}}}}"#, "x".repeat(size));
-        Arc::new(Entry::new(kind, "/a".into(), stored.as_bytes(), 1, ChangeKind::Added).unwrap())
+        Arc::new(Entry::new(kind, "/a".into(), stored.into(), 1).unwrap())
     }
 
     #[test]

@@ -49,7 +49,7 @@ pub(crate) async fn list(
             Body::made(List::between(head, b"", items.map(|item| cbor(&item)), Bytes::new()), None)
         }
         Format::Json | Format::Protobuf => {
-            Body::made(List::new(&fields, name, items.map(|item| item.to_string().into())), None)
+            Body::made(List::new(&fields, name, items.map(|item| Bytes::from(item.to_string()))), None)
         }
     }
 }

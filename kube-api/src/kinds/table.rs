@@ -48,7 +48,7 @@ impl Kinds {
     }
 
     fn at(&self, index: &Index, group: &str, version: &str, name: &str) -> Option<usize> {
-        let is_it = |row: &Arc<Kind>| row.group == group && row.version == version;
+        let is_it = |row: &Arc<Kind>| is_same(&row.group, group) && row.version == version;
         index.get(name)?.iter().copied().find(|at| self.rows.get(*at).is_some_and(is_it))
     }
 
@@ -62,6 +62,12 @@ impl Kinds {
     /// The kind with this resource name.
     pub fn find(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Kind>> {
         self.rows.get(self.at(&self.by_plural, group, version, plural)?)
+    }
+
+    /// The kind with this resource name, in the version that comes first.
+    pub(crate) fn first(&self, group: &str, plural: &str) -> Option<&Arc<Kind>> {
+        let rows = self.by_plural.get(plural)?.iter().filter_map(|at| self.rows.get(*at));
+        rows.into_iter().find(|row| is_same(&row.group, group))
     }
 
     /// The kind with this name.
@@ -98,4 +104,9 @@ impl Kinds {
         }
         groups
     }
+}
+
+/// Most requests are about the group without a name, and the C library takes longest to compare texts that are nowhere.
+fn is_same(group: &str, other: &str) -> bool {
+    group.len() == other.len() && (group.is_empty() || group == other)
 }

@@ -121,7 +121,7 @@ impl Registry {
                 after = Some(key);
                 let Some(entry) = entry else { continue };
                 if filter.matches(&entry) {
-                    entries.push(Arc::new(entry));
+                    entries.push(entry);
                 }
                 let rest = total.saturating_sub(at + 1);
                 if entries.len() == wanted && rest > 0 {
@@ -183,7 +183,7 @@ impl Page {
     pub(crate) fn body(&self, kind: &Kind) -> Body {
         let fields = self.fields(kind);
         let bytes = self.entries.iter().map(|entry| entry.length()).sum();
-        let items = self.entries.clone().into_iter().map(|entry| entry.bytes());
+        let items = self.entries.clone().into_iter().map(|entry| entry.object.clone());
         let mut list = List::new(&fields, "items", items);
         let size = list.size(self.entries.len(), bytes);
         list.reserve(size);

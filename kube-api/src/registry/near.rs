@@ -9,7 +9,8 @@ use kube_store::Revision;
 use serde_json::Value;
 
 use super::{Registry, Stored, Subject, keys};
-use crate::cache::{Cache, Near};
+use crate::cache::Cache;
+use crate::dated::Dated;
 use crate::error::Result;
 use crate::kinds::Kind;
 use crate::object::is_deleting;
@@ -58,7 +59,7 @@ impl Registry {
     /// All objects in a namespace, or everywhere; `None`: only the store can tell.
     pub(super) fn all_near(&self, kind: &Kind, namespace: &str) -> Option<Vec<Arc<Value>>> {
         let found = self.plain(kind)?.all_near(&keys::prefix(kind, namespace))?;
-        let value = |(key, near): (Bytes, Near)| self.known.value(kind, key, near.revision, || near.into());
+        let value = |(key, near): (Bytes, Dated)| self.known.value(kind, key, near.revision, || near.into());
         Some(found.into_iter().map(value).collect())
     }
 

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::{Registry, Subject, keys};
 use crate::admission::Lookup;
-use crate::cache::Near;
+use crate::dated::Dated;
 use crate::error::{Error, Result};
 use crate::kinds::{Kind, Kinds};
 use crate::object::{self, labels};
@@ -61,10 +61,9 @@ impl From<KeyValue> for Stored {
     }
 }
 
-impl From<Near> for Stored {
-    fn from(near: Near) -> Self {
-        let revision = near.revision;
-        Self { bytes: near.stored(), revision, lease: 0, is_near: true, converted: None }
+impl From<Dated> for Stored {
+    fn from(near: Dated) -> Self {
+        Self { bytes: near.stored, revision: near.revision, lease: 0, is_near: true, converted: None }
     }
 }
 
@@ -83,21 +82,21 @@ impl Registry {
     }
 
     /// The object as clients read it, if the watch cache has it: the store only says whether that is still how it is. Should it be another by
-    /// now, that comes along. Whoever reads slowly holds no copy of it.
-    pub(crate) async fn confirmed(&self, subject: &Subject) -> Result<Option<Bytes>> {
+    /// now, that comes along.
+    pub(crate) async fn confirmed(&self, subject: &Subject) -> Result<Option<[Bytes; 2]>> {
         let kind = &subject.kind;
         if !kind.is_stored() || kind.strategy.converter().is_some() {
             return Ok(None);
         }
         let key = keys::key(kind, &subject.namespace, &subject.name);
-        let Some((revision, bytes)) = self.cache(kind)?.newest(&key) else { return Ok(None) };
-        let later = RangeRequest { min_mod_revision: revision + 1, ..RangeRequest::key(key) };
+        let Some(known) = self.cache(kind)?.newest(&key) else { return Ok(None) };
+        let later = RangeRequest { min_mod_revision: known.revision + 1, ..RangeRequest::key(key) };
         let mut found = self.store.range(later).await?;
         match found.kvs.pop() {
-            Some(other) => Stored::from(other).served(kind).map(Some),
+            Some(other) => Stored::from(other).served(kind).map(|bytes| Some([bytes, Bytes::new()])),
             None if found.count == 0 => Err(Error::NotFound(subject.target())),
             // A store that was restored from a backup is behind the cache.
-            None => Ok((found.revision >= revision).then_some(bytes)),
+            None => Ok((found.revision >= known.revision).then(|| known.pieces())),
         }
     }
 
@@ -156,7 +155,7 @@ impl Lookup for Registry {
         name: &str,
     ) -> Result<Option<Map<String, Value>>> {
         let Some(kind) = self.catalog().resource(group, plural) else { return Ok(None) };
-        let known = self.cache(&kind)?.labels(&keys::key(&kind, namespace, name));
+        let known = self.cache(&kind)?.entry(&keys::key(&kind, namespace, name)).map(|entry| entry.labels());
         if known.is_some() {
             return Ok(known);
         }

@@ -9,7 +9,7 @@ use futures::Stream;
 use tokio::time::Sleep;
 
 use super::{Registry, Subject};
-use crate::cache::{ChangeKind, Delivery, Entry, Start, Watcher};
+use crate::cache::{Delivery, Start, Told, Watcher};
 use crate::encode::Frames;
 use crate::error::{Error, Result};
 use crate::kinds::Kind;
@@ -26,6 +26,8 @@ struct Session {
     deadline: Pin<Box<Sleep>>,
     stage: Stage,
     mark_initial: bool,
+    /// Whether the cache has objects in the version that is watched.
+    is_stored: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,6 +76,7 @@ impl Registry {
             frames: Arc::clone(&self.frames),
             deadline: Box::pin(tokio::time::sleep(self.watch_timeout(options))),
             stage: Stage::Initial,
+            is_stored: subject.kind.is_stored() || subject.kind.strategy.converter().is_some(),
             mark_initial: initial == Some(true) && options.bookmarks,
         });
         Ok(match session {
@@ -120,9 +123,7 @@ impl Session {
         if let Ok(delivery) = self.watcher.waiting() {
             return (!self.deadline.is_elapsed()).then_some(delivery);
         }
-        if let Some(rest) = self.watcher.rest() {
-            tokio::time::sleep(rest).await;
-        }
+        self.watcher.rest().await;
         tokio::select! {
             biased;
             () = &mut self.deadline => None,
@@ -136,13 +137,15 @@ impl Session {
                 let mark = self.presenter.bookmark(&self.kind, *revision, false);
                 self.presenter.format().event("BOOKMARK", &mark)
             }
-            Delivery::Change(kind, entry) => self.change(*kind, entry),
+            Delivery::Change(told) => self.change(told),
         }
     }
 
-    fn change(&mut self, kind: ChangeKind, entry: &Arc<Entry>) -> Option<Bytes> {
-        let entry = entry.served(&self.kind).ok()?;
+    fn change(&mut self, told: &Told) -> Option<Bytes> {
         let live = (self.stage == Stage::Live).then_some(&*self.frames);
-        self.presenter.change(&self.kind, (kind, &entry), live)
+        if self.is_stored {
+            return self.presenter.change(&self.kind, told, live);
+        }
+        self.presenter.change(&self.kind, &Told::new(told.kind, told.entry.served(&self.kind).ok()?), live)
     }
 }

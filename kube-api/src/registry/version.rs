@@ -1,13 +1,15 @@
 //! Objects in versions that only a converter knows: wherever an object is read, written or compared, it is asked here, and nobody holds a
 //! lock.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use kube_store::{KeyValue, Revision};
 use serde_json::Value;
 
 use super::{Registry, Stored, stored_bytes};
 use crate::apply::{Changes, Compared, Live, Scope};
-use crate::cache::{ChangeKind, Entry};
+use crate::cache::Entry;
 use crate::convert;
 use crate::error::Result;
 use crate::kinds::{Kind, Part};
@@ -47,7 +49,7 @@ impl Registry {
         &self,
         kind: &Kind,
         mut kvs: Vec<KeyValue>,
-    ) -> Result<Vec<(Bytes, Option<Entry>)>> {
+    ) -> Result<Vec<(Bytes, Option<Arc<Entry>>)>> {
         if kind.strategy.converter().is_some() {
             let objects = kvs.iter().map(|kv| object::decode(&kv.value, kv.mod_revision));
             let objects = convert::read(kind, objects.collect::<Result<_>>()?, self).await?;
@@ -55,9 +57,15 @@ impl Registry {
                 kv.value = object::encode(object)?;
             }
         }
-        let entry = |kv: KeyValue| {
-            let entry = Entry::new(kind, kv.key.clone(), &kv.value, kv.mod_revision, ChangeKind::Added);
-            (kv.key, entry.ok())
+        // Most objects of a page have not changed since its revision.
+        let cache = self.cache(kind).ok().filter(|cache| std::ptr::eq(&**cache.kind(), kind));
+        let entry = |KeyValue { key, value, mod_revision, .. }| {
+            let known = cache.as_ref().and_then(|cache| cache.entry(&key));
+            let known =
+                known.filter(|known| known.object.revision == mod_revision && known.object.stored == value);
+            let new = || Entry::new(kind, key.clone(), value, mod_revision).ok().map(Arc::new);
+            let entry = known.or_else(new);
+            (key, entry)
         };
         Ok(kvs.into_iter().map(entry).collect())
     }

@@ -56,6 +56,15 @@ pub(super) fn canonical_time(value: &mut Value, micro: bool) -> Checked {
         *value = Value::Null;
         return Ok(());
     }
+    // As nearly all are written already; a leap second is the one before it.
+    if !micro
+        && matches!(
+            text.as_bytes(),
+            [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', ..=b'5', _, b'Z']
+        )
+    {
+        return Ok(());
+    }
     let format = if micro { "%Y-%m-%dT%H:%M:%S.%6fZ" } else { "%Y-%m-%dT%H:%M:%SZ" };
     *text = time.strftime(format).to_string();
     Ok(())

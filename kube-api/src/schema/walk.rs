@@ -38,7 +38,7 @@ impl<'s> Walk<'s> {
         &mut self,
         definition: &'s Definition,
         value: &mut Value,
-        owner: Option<&str>,
+        owner: Option<&Definition>,
     ) -> Checked {
         if let Some(scalar) = &definition.scalar {
             return self.of_type(scalar, value, owner);
@@ -46,12 +46,12 @@ impl<'s> Walk<'s> {
         let Value::Object(map) = value else {
             return Err(self.mismatch(value, owner, &definition.go_type()));
         };
-        let (mut checked, own) = (Ok(()), definition.short_name());
+        let mut checked = Ok(());
         map.retain(|name, value| {
             checked.is_err()
                 || match definition.field(name) {
                     Some((property, zero)) => {
-                        checked = self.field(property, value, own);
+                        checked = self.field(property, value, definition);
                         checked.is_err() || zero.keeps(&property.schema.ty, value)
                     }
                     None => definition.preserve_unknown || self.note_unknown(name),
@@ -61,7 +61,7 @@ impl<'s> Walk<'s> {
         checked
     }
 
-    fn field(&mut self, property: &'s Property, value: &mut Value, owner: &str) -> Checked {
+    fn field(&mut self, property: &'s Property, value: &mut Value, owner: &Definition) -> Checked {
         if value.is_null() {
             return Ok(());
         }
@@ -106,7 +106,7 @@ impl<'s> Walk<'s> {
         false
     }
 
-    fn of_type(&mut self, ty: &'s Type, value: &mut Value, owner: Option<&str>) -> Checked {
+    fn of_type(&mut self, ty: &'s Type, value: &mut Value, owner: Option<&Definition>) -> Checked {
         match ty {
             Type::Struct(definition) => self.definition(definition.get(), value, owner),
             Type::List(item) => self.list(item, value, owner),
@@ -123,7 +123,7 @@ impl<'s> Walk<'s> {
         }
     }
 
-    fn list(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&str>) -> Checked {
+    fn list(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&Definition>) -> Checked {
         let Value::Array(items) = value else {
             return Err(self.mismatch(value, owner, &format!("[]{}", go_type(&item.ty))));
         };
@@ -140,7 +140,7 @@ impl<'s> Walk<'s> {
         checked
     }
 
-    fn map(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&str>) -> Checked {
+    fn map(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&Definition>) -> Checked {
         let Value::Object(map) = value else {
             return Err(self.mismatch(value, owner, &format!("map[string]{}", go_type(&item.ty))));
         };
@@ -160,7 +160,7 @@ impl<'s> Walk<'s> {
         &mut self,
         item: &'s Schema,
         value: &mut Value,
-        owner: Option<&str>,
+        owner: Option<&Definition>,
         checked: &mut Checked,
     ) -> bool {
         if value.is_null() {
@@ -172,7 +172,7 @@ impl<'s> Walk<'s> {
         !value.is_null() || self.faults.as_ref().map_or(0, Vec::len) == before
     }
 
-    fn mismatch(&self, value: &Value, owner: Option<&str>, wanted: &str) -> CheckError {
+    fn mismatch(&self, value: &Value, owner: Option<&Definition>, wanted: &str) -> CheckError {
         let found = match value {
             Value::Null => "null".to_owned(),
             Value::Bool(_) => "bool".to_owned(),
@@ -182,7 +182,7 @@ impl<'s> Walk<'s> {
             Value::Array(_) => "array".to_owned(),
             Value::Object(_) => "object".to_owned(),
         };
-        CheckError::Type(match owner {
+        CheckError::Type(match owner.map(Definition::short_name) {
             Some(owner) if !self.fields.is_empty() => format!(
                 "json: cannot unmarshal {found} into Go struct field {owner}.{} of type {wanted}",
                 self.fields.join(".")

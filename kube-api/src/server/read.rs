@@ -22,7 +22,12 @@ impl Inner {
             Box::pin(self.registry.cache(&subject.kind)?.wait_for(revision)).await?;
         }
         let bytes = match self.registry.confirmed(subject).await? {
-            Some(bytes) => bytes,
+            Some([whole, rest]) if rest.is_empty() => whole,
+            Some(pieces) if call.accept.form == Form::Object => {
+                let ty = HeaderValue::from_static(Format::Json.media_type());
+                return Ok(answer::typed(StatusCode::OK, ty, Body::chunks(pieces)));
+            }
+            Some(pieces) => pieces.concat().into(),
             None => Box::pin(self.registry.get(subject)).await?.served(&subject.kind)?,
         };
         self.single(call, subject, StatusCode::OK, bytes)

@@ -27,8 +27,10 @@ pub(crate) fn follow(cache: Cache, filter: Filter) -> impl Stream<Item = Step> +
     stream::unfold((cache, filter, None::<Watcher>), |(cache, filter, mut watcher)| async move {
         while let Some(current) = &mut watcher {
             let step = match current.next().await {
-                Some(Delivery::Change(ChangeKind::Deleted, entry)) => Step::Gone(entry.key.clone()),
-                Some(Delivery::Change(_, entry)) => Step::Put(entry),
+                Some(Delivery::Change(told)) if told.kind == ChangeKind::Deleted => {
+                    Step::Gone(told.entry.key.clone())
+                }
+                Some(Delivery::Change(told)) => Step::Put(Arc::clone(&told.entry)),
                 Some(Delivery::Bookmark(_)) => continue,
                 None => break,
             };
@@ -46,7 +48,7 @@ async fn begin(cache: &Cache, filter: &Filter) -> (Vec<Arc<Entry>>, Watcher) {
         {
             let initial = std::iter::from_fn(|| watcher.initial());
             let entry = |delivery| match delivery {
-                Delivery::Change(_, entry) => Some(entry),
+                Delivery::Change(told) => Some(Arc::clone(&told.entry)),
                 Delivery::Bookmark(_) => None,
             };
             let all = initial.filter_map(entry).collect();

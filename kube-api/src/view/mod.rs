@@ -12,6 +12,7 @@ mod tests;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
@@ -33,6 +34,9 @@ pub(crate) type KindName = (&'static str, &'static str);
 
 /// For how many times as long as it compiled a view rests.
 const REST: u32 = 4;
+/// After so many times as long without a change it keeps no decoded objects: to decode them again is a small part of the time too.
+const QUIET: u32 = 50;
+const AT_LEAST: Duration = Duration::from_millis(100);
 
 /// What the objects of some kinds mean at the moment. Cheap to clone.
 pub(crate) struct View<T>(watch::Receiver<Shown<T>>);
@@ -164,12 +168,13 @@ async fn compiling<T>(
     compile: impl Fn(&Objects) -> T,
     sender: watch::Sender<Shown<T>>,
 ) {
-    while let Some(first) = steps.next().await {
-        let mut next = Some(first);
-        while let Some((kind, step)) = next {
+    let mut took = None;
+    while let Some(first) = next(&mut steps, &mut objects, took.take()).await {
+        let mut due = Some(first);
+        while let Some((kind, step)) = due {
             unlisted.retain(|name| *name != kind);
             objects.take(kind, step);
-            next = steps.next().now_or_never().flatten();
+            due = steps.next().now_or_never().flatten();
         }
         if !unlisted.is_empty() {
             continue;
@@ -179,6 +184,17 @@ async fn compiling<T>(
         }
         let started = tokio::time::Instant::now();
         sender.send_replace(Shown { value: Arc::new(compile(&objects)), is_ready: true });
-        tokio::time::sleep(started.elapsed() * REST).await;
+        tokio::time::sleep(*took.insert(started.elapsed()) * REST).await;
     }
+}
+
+/// What happens next, after a round that `took` so long.
+async fn next(steps: &mut Steps, objects: &mut Objects, took: Option<Duration>) -> Option<(KindName, Step)> {
+    if let Some(took) = took {
+        match tokio::time::timeout((took * QUIET).max(AT_LEAST), steps.next()).await {
+            Ok(step) => return step,
+            Err(_) => objects.shrink(),
+        }
+    }
+    steps.next().await
 }

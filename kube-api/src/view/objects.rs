@@ -2,24 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use serde_json::Value;
 
 use super::{KindName, Step};
 use crate::cache::Entry;
+use crate::dated::Dated;
 
-/// Objects of some kinds, decoded once for each of their versions. One that cannot be read is named once and skipped.
+/// Objects of some kinds, decoded once for each of their versions until nothing changes for a while. One that cannot be read is named once and skipped.
 #[derive(Debug)]
 pub(crate) struct Objects(Vec<(KindName, BTreeMap<Bytes, Object>)>);
 
 #[derive(Debug)]
 struct Object {
-    /// What it was decoded from, which the watch cache shares.
-    bytes: Bytes,
-    value: Option<Value>,
+    /// What it is decoded from, which the watch cache shares.
+    text: Dated,
+    value: OnceLock<Option<Value>>,
     /// Whether somebody has said that it makes no sense.
     is_named: AtomicBool,
 }
@@ -32,7 +33,7 @@ impl Objects {
     /// The objects of a kind as clients read them, in the order of their namespaces and names. There are none of a kind that the view
     /// was not made for.
     pub(crate) fn of(&self, group: &str, plural: &str) -> impl Iterator<Item = &Value> {
-        self.all(group, plural).filter_map(|(_, object)| object.value.as_ref())
+        self.all(group, plural).filter_map(|(key, object)| object.value(key))
     }
 
     /// What `read` makes of the objects of a kind. One that it cannot make sense of is named once, and skipped.
@@ -43,12 +44,7 @@ impl Objects {
         read: impl Fn(&'o Value) -> Result<T, E>,
     ) -> impl Iterator<Item = T> {
         self.all(group, plural).filter_map(move |(key, object)| {
-            let complain = |error: &E| {
-                if !object.is_named.swap(true, Ordering::Relaxed) {
-                    tracing::error!(?key, %error, "a stored object makes no sense and is skipped");
-                }
-            };
-            read(object.value.as_ref()?).inspect_err(complain).ok()
+            read(object.value(key)?).inspect_err(|error| object.name(key, error)).ok()
         })
     }
 
@@ -57,7 +53,7 @@ impl Objects {
     pub(crate) fn add(&mut self, kind: (&str, &str), value: Value) {
         let objects = self.0.iter_mut().find(|(known, _)| *known == kind).map(|(_, objects)| objects);
         let bytes = Bytes::from(value.to_string());
-        let object = Object { bytes: bytes.clone(), value: Some(value), is_named: AtomicBool::new(false) };
+        let object = Object { value: Some(value).into(), ..Object::new(Dated::new(bytes.clone(), 0)) };
         objects.expect("the kind is among those").insert(bytes, object);
     }
 
@@ -73,27 +69,43 @@ impl Objects {
             Step::All(entries) => {
                 let mut before = std::mem::take(objects);
                 let same = |entry: &Arc<Entry>| {
-                    let known = before.remove(&entry.key).filter(|known| known.bytes == entry.bytes());
-                    (entry.key.clone(), known.unwrap_or_else(|| Object::new(entry)))
+                    let known = before.remove(&entry.key).filter(|known| known.text == entry.object);
+                    (entry.key.clone(), known.unwrap_or_else(|| Object::new(entry.object.clone())))
                 };
                 *objects = entries.iter().map(same).collect();
             }
             Step::Put(entry) => {
-                objects.insert(entry.key.clone(), Object::new(&entry));
+                objects.insert(entry.key.clone(), Object::new(entry.object.clone()));
             }
             Step::Gone(key) => {
                 objects.remove(&key);
             }
         }
     }
+
+    /// Gives up what is decoded, which takes ten times the room of its text.
+    pub(super) fn shrink(&mut self) {
+        self.0
+            .iter_mut()
+            .flat_map(|(_, objects)| objects.values_mut())
+            .for_each(|object| _ = object.value.take());
+    }
 }
 
 impl Object {
-    fn new(entry: &Entry) -> Self {
-        let bytes = entry.bytes();
-        let value = serde_json::from_slice(&bytes).inspect_err(
-            |error| tracing::error!(key = ?entry.key, %error, "a stored object cannot be read and is skipped"),
-        );
-        Self { bytes, value: value.ok(), is_named: AtomicBool::new(false) }
+    fn new(text: Dated) -> Self {
+        Self { text, value: OnceLock::new(), is_named: AtomicBool::new(false) }
+    }
+
+    fn value(&self, key: &Bytes) -> Option<&Value> {
+        let read =
+            || serde_json::from_slice(&self.text.bytes()).inspect_err(|error| self.name(key, error)).ok();
+        self.value.get_or_init(read).as_ref()
+    }
+
+    fn name(&self, key: &Bytes, error: &impl Display) {
+        if !self.is_named.swap(true, Ordering::Relaxed) {
+            tracing::error!(?key, %error, "a stored object makes no sense and is skipped");
+        }
     }
 }

@@ -3,7 +3,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use kube_store::{MemoryStore, Store, StoreExt};
 
 use super::*;
-use crate::cache::{ChangeKind, Entry};
+use crate::cache::Entry;
 use crate::config::Config;
 use crate::kinds::Kinds;
 use crate::object::meta;
@@ -22,7 +22,7 @@ fn entry(name: &str) -> Arc<Entry> {
     let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
     let stored = format!(r#"{{"metadata":{{"name":"{name}"}}}}"#);
     let key = name.to_owned().into();
-    Arc::new(Entry::new(kind, key, stored.as_bytes(), 1, ChangeKind::Added).unwrap())
+    Arc::new(Entry::new(kind, key, stored.to_string().into(), 1).unwrap())
 }
 
 #[tokio::test]

@@ -24,7 +24,7 @@ impl Admission for MutatingPolicies {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !is_exempt(review)
+        !self.0.view.get().is_empty() && !is_exempt(review)
     }
 
     async fn admit(
@@ -35,9 +35,6 @@ impl Admission for MutatingPolicies {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let policies = self.0.view.get();
-        if policies.is_empty() {
-            return Ok(());
-        }
         notes::round(|round| round.begin(STEP, object));
         for policy in policies.iter() {
             let write = Write { review, action: action(review.operation), object: Some(object), old, lookup };

@@ -25,7 +25,7 @@ impl Admission for ValidatingPolicies {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !is_exempt(review)
+        !self.0.view.get().is_empty() && !is_exempt(review)
     }
 
     async fn validate(

@@ -23,7 +23,7 @@ impl Admission for MutatingWebhooks {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !is_exempt(review)
+        !self.0.hooks.get().is_empty() && !is_exempt(review)
     }
 
     async fn admit(
@@ -34,9 +34,6 @@ impl Admission for MutatingWebhooks {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let hooks = self.0.hooks.get();
-        if hooks.is_empty() {
-            return Ok(());
-        }
         notes::round(|round| round.begin(STEP, object));
         for (place, hook) in hooks.iter().enumerate() {
             let write = Write { review, action: action(review.operation), object: Some(object), old, lookup };

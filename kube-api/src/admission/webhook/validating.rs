@@ -22,7 +22,7 @@ impl Admission for ValidatingWebhooks {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !is_exempt(review)
+        !self.0.hooks.get().is_empty() && !is_exempt(review)
     }
 
     async fn validate(

@@ -72,7 +72,7 @@ async fn a_converter_that_fails_stops_nobody_else_and_goes_on_where_it_was() {
     assert_eq!(cache.list(&filter, 0).1.len(), 1);
     let mut watcher = cache.watch(filter.clone(), Start::Now, false).expect("it begins");
     cache.wait_for(put("b").await).await.expect("it is converted");
-    assert!(matches!(watcher.next().await, Some(Delivery::Change(ChangeKind::Added, _))));
+    assert!(matches!(watcher.next().await, Some(Delivery::Change(told)) if told.kind == ChangeKind::Added));
     labels.fails.store(true, Ordering::Relaxed);
     let revision = put("c").await;
     first.wait_for(revision).await.expect("it waits for no converter");

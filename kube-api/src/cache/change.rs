@@ -1,0 +1,73 @@
+//! Changes in the cache.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use kube_store::Revision;
+
+use super::entry::Entry;
+
+/// What happened to an object, as a watcher sees it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum ChangeKind {
+    Added,
+    Modified,
+    Deleted,
+}
+
+impl ChangeKind {
+    fn prefix(self) -> &'static [u8] {
+        match self {
+            Self::Added => b"{\"type\":\"ADDED\",\"object\":",
+            Self::Modified => b"{\"type\":\"MODIFIED\",\"object\":",
+            Self::Deleted => b"{\"type\":\"DELETED\",\"object\":",
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Added => "ADDED",
+            Self::Modified => "MODIFIED",
+            Self::Deleted => "DELETED",
+        }
+    }
+}
+
+/// What watchers are told of an object, shared by all who are told the same.
+#[derive(Debug)]
+pub(crate) struct Told {
+    pub(crate) kind: ChangeKind,
+    pub(crate) entry: Arc<Entry>,
+    line: OnceLock<Bytes>,
+}
+
+impl Told {
+    pub(crate) fn new(kind: ChangeKind, entry: Arc<Entry>) -> Self {
+        Self { kind, entry, line: OnceLock::new() }
+    }
+
+    /// The line of a watch in JSON.
+    pub(crate) fn line(&self) -> Bytes {
+        self.line.get_or_init(|| self.entry.object.between(self.kind.prefix(), b"}\n")).clone()
+    }
+}
+
+/// A change of one object.
+#[derive(Debug, Clone)]
+pub(crate) struct Change {
+    pub(crate) revision: Revision,
+    pub(crate) kind: ChangeKind,
+    /// The object after it; for a deletion its last state with the revision of the deletion.
+    pub(crate) entry: Arc<Entry>,
+    pub(crate) previous: Option<Arc<Entry>>,
+}
+
+impl Change {
+    /// What somebody gets who sees it as `view`. An object that leaves a filter is reported as it was when it was last inside, with the
+    /// revision of the change.
+    pub(super) fn told(&self, view: ChangeKind) -> Arc<Told> {
+        let left = view == ChangeKind::Deleted && self.kind != ChangeKind::Deleted;
+        let entry = self.previous.as_ref().filter(|_| left).map(|last| Arc::new(last.redated(self.revision)));
+        Arc::new(Told::new(view, entry.unwrap_or_else(|| Arc::clone(&self.entry))))
+    }
+}
