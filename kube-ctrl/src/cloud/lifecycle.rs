@@ -5,8 +5,8 @@ use super::{CloudProvider, Instance};
 use crate::Result;
 use crate::nodelifecycle::{is_ready, taints};
 use crate::runner::{
-    Action, Delete, Informer, Informers, Key, Note, Patch, Plan, Reconcile, Severity, Target, Wiring,
-    reference,
+    Action, Announce, Delete, Informer, Informers, Key, Note, Patch, Plan, Reconcile, Severity, Target,
+    Wiring, reference,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
@@ -87,7 +87,9 @@ pub(super) fn steps(view: &View, now: Timestamp) -> Vec<Action> {
             let message = format!("Deleting node {name} because it does not exist in the cloud provider");
             let note =
                 Note { about: reference(node), severity: Severity::Normal, reason: "DeletingNode", message };
-            return vec![note.into(), Delete::of(Target::of(node)).into()];
+            let failed = ("DeletingNodeFailed", format!("Failed deleting node {name}: ").into());
+            let announce = Some(Announce { about: reference(node), done: None, failed });
+            return vec![note.into(), Delete { announce, ..Delete::of(Target::of(node)) }.into()];
         }
         Machine::ShutDown if !is_marked => {
             let since = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(now));

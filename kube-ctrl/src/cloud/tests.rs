@@ -139,9 +139,17 @@ fn a_service_tells_how_its_load_balancer_is() {
         told(service::View::Unprotected(service.clone())).0,
         [json!("Ensuring load balancer"), finalizer]
     );
-    let ready = |answer| service::View::Balanced { service: service.clone(), answer, has_nodes: true, retry };
+    let asked = |answer, is_update| service::View::Balanced {
+        service: service.clone(),
+        answer,
+        has_nodes: true,
+        is_update,
+        retry,
+    };
+    let ready = |answer| asked(answer, false);
     let status = balanced("", json!({}), "192.0.2.1").status.unwrap();
     let answer = status.load_balancer.clone().unwrap();
+    assert_eq!(told(asked(Ok(answer.clone()), true)).0[1], "Updated load balancer with new hosts");
     assert_eq!(told(ready(Ok(answer))).0, [json!(status), json!("Ensured load balancer")]);
     let failure = "Error syncing load balancer: failed to ensure load balancer: no money";
     assert_eq!(told(ready(Err(CloudError::Failed("no money".into())))), (vec![json!(failure)], Some(retry)));

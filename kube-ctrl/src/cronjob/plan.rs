@@ -156,6 +156,14 @@ impl Steps<'_> {
             let message = format!("unparseable schedule: {text:?} : {why}");
             Box::new(Note::warning(self.cron, "UnparseableSchedule", message))
         })?;
+        let made =
+            self.cron.metadata.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
+        if schedule.next(made).is_none() {
+            let message = format!(
+                "invalid schedule: {text} : time difference between two schedules is less than 1 second"
+            );
+            return Err(Box::new(Note::warning(self.cron, "InvalidSchedule", message)));
+        }
         Ok((schedule, zone))
     }
 

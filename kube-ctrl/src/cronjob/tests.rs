@@ -122,3 +122,9 @@ fn only_the_newest_ended_jobs_are_kept() {
     let status = json!({"lastScheduleTime": "2026-01-01T00:01:00Z"});
     assert_eq!(steps(&view(limits, status, &jobs), "2026-01-01T00:01:10Z"), ["-a", "-c", "-d"]);
 }
+
+#[test]
+fn a_day_that_never_comes_is_told() {
+    let never = view(json!({"schedule": "0 0 31 2 *"}), json!({}), &[]);
+    assert_eq!(steps(&never, "2026-01-01T00:01:05Z"), ["InvalidSchedule"]);
+}

@@ -3,6 +3,7 @@
 mod conditions;
 mod history;
 mod plan;
+mod rollback;
 mod rollout;
 mod scale;
 mod sets;

@@ -3,7 +3,7 @@
 use super::conditions::{self, PROGRESSING, TIMED_OUT};
 use super::sets::{self, Sets};
 use super::strategy::{is_rolling, progress_deadline};
-use super::{View, history, rollout, scale, status, template};
+use super::{View, history, rollback, rollout, scale, status, template};
 use crate::runner::{Action, Delete, Note, Patch, Plan, Target, controller_reference};
 use crate::{Error, Result, claim};
 use jiff::Timestamp;
@@ -32,7 +32,8 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
         return Plan::of(actions);
     }
     let paused = spec.paused == Some(true);
-    if let Some(first) = first_steps(view, &mut sets, now) {
+    let back = || rollback::steps(deployment, &view.claim.owned).filter(|_| !paused);
+    if let Some(first) = first_steps(view, &mut sets, now).or_else(back) {
         actions.extend(first);
         return Plan::of(actions);
     }

@@ -226,3 +226,25 @@ proptest! {
         prop_assert_eq!((old, new), (0, replicas));
     }
 }
+
+#[test]
+fn an_annotation_asks_once_for_an_earlier_revision() {
+    for (asked, image, reason) in [
+        ("0", "demo:1", "DeploymentRollback"),
+        ("1", "demo:0", "DeploymentRollback"),
+        ("3", "demo:2", "DeploymentRollbackTemplateUnchanged"),
+        ("9", "demo:2", "DeploymentRollbackRevisionNotFound"),
+    ] {
+        let mut asking = deployment(spec(1, json!(1), json!(0)));
+        asking.metadata.annotations = Some([(history::ROLLBACK_TO.to_owned(), asked.to_owned())].into());
+        let sets = [("a", "demo:0"), ("bb", "demo:1"), ("ccc", "demo:2")];
+        let sets = sets.map(|(name, image)| Arc::new(set(name, image, 0, 0, 1)));
+        let steps = super::rollback::steps(&asking, &sets).unwrap();
+        let [Action::Update(Object::Deployment(after)), Action::Event(note)] = steps.as_slice() else {
+            panic!("{steps:?}")
+        };
+        let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "c", "image": image}]}});
+        assert_eq!((json!(after.spec.as_ref().unwrap().template), note.reason), (template, reason));
+        assert_eq!(super::rollback::steps(after, &sets), None);
+    }
+}

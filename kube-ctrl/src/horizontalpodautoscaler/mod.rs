@@ -36,9 +36,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Why a target without a selector is not scaled.
-const NO_SELECTOR: &str = "selector is required";
-
 /// The controller `horizontal-pod-autoscaler-controller`.
 #[derive(Debug)]
 pub struct HorizontalPodAutoscalerController {
@@ -120,7 +117,8 @@ impl HorizontalPodAutoscalerController {
     fn members(&self, key: &Key, target: &Target) -> Result<Vec<Arc<Pod>>, Refusal> {
         if target.selector.is_empty() {
             let message = "the HPA target's scale is missing a selector";
-            return Err(Refusal::of("InvalidSelector", message.into(), NO_SELECTOR.into()));
+            let refusal = Refusal::of("InvalidSelector", message.into(), "selector is required".into());
+            return Err(Refusal { event: "SelectorRequired", ..refusal });
         }
         let selector = selector::parse(&target.selector).map_err(|why| {
             let why =

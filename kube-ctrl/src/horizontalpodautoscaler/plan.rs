@@ -2,7 +2,7 @@
 
 use super::limits::Limits;
 use super::proposal::highest;
-use super::{NO_SELECTOR, Target, View, range};
+use super::{Target, View, range};
 use crate::runner::{Action, Key, Note, Patch, Plan, Target as Object};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
@@ -91,8 +91,7 @@ fn follow(
     draft.status.current_metrics = Some(metrics).filter(|metrics| !metrics.is_empty());
     draft.status.current_replicas = Some(target.wanted);
     for refusal in view.proposals.iter().filter_map(|proposal| proposal.as_ref().err()) {
-        let reason = if refusal.cause == NO_SELECTOR { "SelectorRequired" } else { refusal.reason };
-        actions.push(Note::warning(view.scaler.as_ref(), reason, refusal.cause.clone()).into());
+        actions.push(Note::warning(view.scaler.as_ref(), refusal.event, refusal.cause.clone()).into());
     }
     let Some((size, reason)) = decide(view, spec, target, draft, actions) else { return };
     draft.status.desired_replicas = size;

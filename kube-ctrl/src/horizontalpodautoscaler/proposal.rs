@@ -28,7 +28,8 @@ pub(super) struct Refusal {
     pub(super) reason: &'static str,
     /// What the condition says.
     pub(super) message: String,
-    /// What the event says.
+    /// The reason of the event, and what it says.
+    pub(super) event: &'static str,
     pub(super) cause: String,
     /// What a summary of all metrics says before that.
     pub(super) about: String,
@@ -38,7 +39,7 @@ pub(super) type Proposed = Result<Proposal, Refusal>;
 
 impl Refusal {
     pub(super) fn of(reason: &'static str, message: String, cause: String) -> Self {
-        Self { reason, message, cause, about: String::new() }
+        Self { reason, message, event: reason, cause, about: String::new() }
     }
 }
 

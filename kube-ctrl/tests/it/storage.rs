@@ -1,6 +1,7 @@
 //! Claims and volumes over the real API.
 
 use super::cluster::{Cluster, Server, from};
+use super::trouble::{rest, survive};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
@@ -147,9 +148,8 @@ async fn a_pods_own_claim_is_made_for_it() {
     cluster.until("bound", || async { phase(&cluster, "p-scratch").await == "Bound" }).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_recycled_volume_is_the_next_claim_s_once_it_has_been_emptied() {
-    let cluster = Cluster::start(Server::Real, &STORAGE).await;
+/// A volume to be recycled that the claim `first` has left, and the claim `second` waits for.
+async fn leave_for_recycling(cluster: &Cluster) {
     let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "by-hand", "capacity": {"storage": "1Gi"},
         "persistentVolumeReclaimPolicy": "Recycle", "hostPath": {"path": "/srv"}});
     let volume = from(json!({"metadata": {"name": "v"}, "spec": spec}));
@@ -158,9 +158,36 @@ async fn a_recycled_volume_is_the_next_claim_s_once_it_has_been_emptied() {
         .await
         .unwrap();
     cluster.create::<PersistentVolumeClaim>(claim("first", "by-hand")).await;
-    cluster.until("bound", || async { phase(&cluster, "first").await == "Bound" }).await;
+    cluster.until("bound", || async { phase(cluster, "first").await == "Bound" }).await;
     cluster.create::<PersistentVolumeClaim>(claim("second", "by-hand")).await;
     cluster.api::<PersistentVolumeClaim>().delete("first", &DeleteParams::default()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn recycling_survives() {
+    survive(Server::Real, &STORAGE, |cluster| {
+        Box::pin(async move {
+            leave_for_recycling(&cluster).await;
+            let pods: Api<Pod> = Api::namespaced(cluster.client.clone(), "default");
+            let has_recycler = || async { pods.get_opt("recycler-for-v").await.unwrap().is_some() };
+            cluster.until("a recycler", has_recycler).await;
+            rest().await;
+            assert_eq!(phase(&cluster, "second").await, "Pending", "it has not been emptied");
+            let patch = Patch::Merge(json!({"status": {"phase": "Succeeded"}}));
+            pods.patch_status("recycler-for-v", &PatchParams::default(), &patch).await.unwrap();
+            cluster.until("bound again", || async { phase(&cluster, "second").await == "Bound" }).await;
+            rest().await;
+            assert!(!has_recycler().await, "nobody empties what the second claim has");
+            volume_phase(&cluster, "v").await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recycled_volume_is_the_next_claim_s_once_it_has_been_emptied() {
+    let cluster = Cluster::start(Server::Real, &STORAGE).await;
+    leave_for_recycling(&cluster).await;
     let pods: Api<Pod> = Api::namespaced(cluster.client.clone(), "default");
     let recycler = || async { pods.get_opt("recycler-for-v").await.unwrap() };
     cluster.until("a recycler", || async { recycler().await.is_some() }).await;

@@ -62,6 +62,8 @@ pub enum View {
         answer: std::result::Result<LoadBalancerStatus, CloudError>,
         /// Whether there is a node to lead to.
         has_nodes: bool,
+        /// Whether nothing but the nodes has changed since it was made.
+        is_update: bool,
         /// When a failure is tried again.
         retry: Duration,
     },
@@ -128,12 +130,14 @@ impl ServiceController {
             annotations: service.metadata.annotations.clone(),
             nodes: nodes.iter().filter_map(|node| node.metadata.name.clone()).collect(),
         };
-        if self.memory.lock().get(key).is_some_and(|known| known.made.as_ref() == Some(&wanted)) {
+        let made = self.memory.lock().get(key).and_then(|known| known.made.clone());
+        if made.as_ref() == Some(&wanted) {
             return None;
         }
+        let is_update = made.is_some_and(|made| Wanted { nodes: wanted.nodes.clone(), ..made } == wanted);
         let answer = self.cloud.load_balancers()?.ensure(&service, &nodes).await;
         let retry = self.remember(key, Some(wanted), &answer);
-        Some(View::Balanced { service, answer, has_nodes: !nodes.is_empty(), retry })
+        Some(View::Balanced { service, answer, has_nodes: !nodes.is_empty(), is_update, retry })
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{FINALIZER, View};
 use crate::cloud::CloudError;
 use crate::runner::{Action, Note, Patch, Plan, Severity, Target, reference};
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{LoadBalancerStatus, Service};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -35,6 +35,16 @@ fn deleting(service: &Service) -> Action {
     note(service, Severity::Normal, "DeletingLoadBalancer", "Deleting load balancer")
 }
 
+fn balanced(service: &Service, status: &LoadBalancerStatus, is_update: bool) -> impl Iterator<Item = Action> {
+    let known = service.status.as_ref().and_then(|status| status.load_balancer.clone()).unwrap_or_default();
+    let (reason, message) = match is_update {
+        true => ("UpdatedLoadBalancer", "Updated load balancer with new hosts"),
+        false => ("EnsuredLoadBalancer", "Ensured load balancer"),
+    };
+    let written = (known != *status).then(|| set_status(service, json!(status)));
+    written.into_iter().chain([note(service, Severity::Normal, reason, message)])
+}
+
 pub(in crate::cloud) fn steps(view: &View) -> Plan {
     match view {
         View::Unprotected(service) => Plan::of(vec![
@@ -42,20 +52,17 @@ pub(in crate::cloud) fn steps(view: &View) -> Plan {
             protect(service, true),
         ]),
         View::Balanced { answer: Err(CloudError::Elsewhere), .. } => Plan::nothing(),
+        View::Balanced { service, answer: Err(error), is_update: true, retry, .. } => {
+            let message = format!("Error updating load balancer with new hosts: {error}");
+            Plan::of(vec![note(service, Severity::Warning, "UpdateLoadBalancerFailed", &message)])
+                .again_after(*retry)
+        }
         View::Balanced { service, answer: Err(error), retry, .. } => failed(service, "ensure", error, *retry),
-        View::Balanced { service, answer: Ok(status), has_nodes, .. } => {
-            let known =
-                service.status.as_ref().and_then(|status| status.load_balancer.clone()).unwrap_or_default();
-            let mut actions = Vec::new();
-            if !has_nodes {
-                let message = "There are no available nodes for LoadBalancer";
-                actions.push(note(service, Severity::Warning, "UnAvailableLoadBalancer", message));
-            }
-            if known != *status {
-                actions.push(set_status(service, json!(status)));
-            }
-            actions.push(note(service, Severity::Normal, "EnsuredLoadBalancer", "Ensured load balancer"));
-            Plan::of(actions)
+        View::Balanced { service, answer: Ok(status), has_nodes, is_update, .. } => {
+            let message = "There are no available nodes for LoadBalancer";
+            let empty =
+                (!has_nodes).then(|| note(service, Severity::Warning, "UnAvailableLoadBalancer", message));
+            Plan::of(empty.into_iter().chain(balanced(service, status, *is_update)).collect())
         }
         View::Removed { service, answer: Err(error), retry } if *error != CloudError::Elsewhere => {
             let mut plan = failed(service, "delete", error, *retry);
