@@ -6,6 +6,11 @@
 
 mod recent;
 
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
 pub use recent::Allocator;
 
 /// `mi_option_purge_delay` of mimalloc 3, which its bindings do not name.
@@ -21,6 +26,25 @@ const DELAY: std::ffi::c_long = 10;
 pub(crate) fn keep_little() {
     // SAFETY: this sets a number in a table, and is done before another thread is there to read it.
     unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY, DELAY) };
+}
+
+/// Gives back what threads have freed and keep, soon after the start and then now and then: one that has nothing to do would keep it for ever.
+pub(crate) async fn tidy() -> Infallible {
+    let mut pause = Duration::from_secs(1);
+    loop {
+        tokio::time::sleep(std::mem::replace(&mut pause, Duration::from_secs(60))).await;
+        give_back();
+        // Each thread has to do so itself, and most get one of these.
+        (0..Handle::current().metrics().num_workers())
+            .for_each(|_| drop(tokio::spawn(async { give_back() })));
+    }
+}
+
+#[expect(unsafe_code, reason = "the allocator is told by a function of C")]
+fn give_back() {
+    recent::clear();
+    // SAFETY: this may be called at any time, and touches nothing that is in use.
+    unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
 /// Lets what a program takes beyond its first megabytes come in huge pages, where the kernel has them for those who ask. For one that reads

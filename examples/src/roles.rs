@@ -35,7 +35,10 @@ where
     };
     let ended = runtime.block_on(async {
         tokio::spawn(cancel_on_signal(shutdown.clone()));
-        role(shutdown).await
+        tokio::select! {
+            ended = role(shutdown) => ended,
+            never = allocator::tidy() => match never {},
+        }
     });
     ended.map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS)
 }

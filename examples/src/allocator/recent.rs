@@ -61,6 +61,18 @@ impl Stack {
 
 impl Drop for Stacks {
     fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+/// Gives this thread's blocks back to mimalloc.
+pub(super) fn clear() {
+    // A thread that ends has done so already.
+    let _ = RECENT.try_with(Stacks::clear);
+}
+
+impl Stacks {
+    fn clear(&self) {
         for (class, stack) in self.0.iter().enumerate() {
             // SAFETY: the blocks of a stack came from there with this layout.
             std::iter::from_fn(|| stack.pop())
