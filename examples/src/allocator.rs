@@ -47,22 +47,6 @@ fn give_back() {
     unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
-/// Lets what a program takes beyond its first megabytes come in huge pages, where the kernel has them for those who ask. For one that reads
-/// many objects at its start and keeps them: the kernel takes longer to hand out their memory page by page than it takes to read them.
-#[expect(unsafe_code, reason = "advice about memory is a system call")]
-pub(crate) fn grow_fast() {
-    const MIB: usize = 1 << 20;
-    // This touches nothing. The addresses are those that the allocator hands out next, and the advice stays with them.
-    let mut next = Vec::<u8>::new();
-    if next.try_reserve_exact(896 * MIB).is_err() {
-        return;
-    }
-    let skipped = next.as_ptr().align_offset(2 * MIB) + 16 * MIB;
-    let Some(huge) = next.spare_capacity_mut().get_mut(skipped..skipped + 864 * MIB) else { return };
-    // SAFETY: the range is ours, and this advice changes nothing that is in it.
-    unsafe { libc::madvise(huge.as_mut_ptr().cast(), huge.len(), libc::MADV_HUGEPAGE) };
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -29,7 +29,6 @@ pub fn main() -> ExitCode {
         Ok(flags) => flags,
         Err(error) => return examples::stock_flags::ended(&error),
     };
-    examples::allocator::grow_fast();
     roles::main_logging(flags.level(), |shutdown| run(flags, shutdown))
 }
 
