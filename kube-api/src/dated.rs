@@ -42,11 +42,13 @@ impl Dated {
         out.into()
     }
 
-    /// In pieces, of which the large ones are no copies: whoever reads slowly holds none.
+    /// Whether it is worth sending in pieces.
+    pub(crate) fn is_large(&self) -> bool {
+        self.stored.len() >= PIECE
+    }
+
+    /// In pieces, of which the large one is no copy: whoever reads slowly holds none.
     pub(crate) fn pieces(self) -> [Bytes; 2] {
-        if self.stored.len() < PIECE {
-            return [self.bytes(), Bytes::new()];
-        }
         let mut head = Vec::with_capacity(self.at + MOST);
         let tail = self.split(&mut head);
         [head.into(), tail]

@@ -43,7 +43,7 @@ impl Entry {
 
     /// The object as `kind` serves it, which may be another version than the stored one. It is rewritten once, whoever asks.
     pub(crate) fn served(self: &Arc<Self>, kind: &Kind) -> Result<Arc<Self>> {
-        if kind.is_stored() || kind.strategy.converter().is_some() {
+        if kind.is_cached() {
             return Ok(Arc::clone(self));
         }
         let version = kind.api_version();

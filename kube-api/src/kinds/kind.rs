@@ -281,6 +281,11 @@ impl Kind {
         self.storage.group == self.group && self.storage.version == self.version
     }
 
+    /// Whether the cache that this version is read from has objects in this version.
+    pub(crate) fn is_cached(&self) -> bool {
+        self.is_stored() || self.strategy.converter().is_some()
+    }
+
     /// `apps/v1` of the version objects are stored in.
     pub(crate) fn stored_version(&self) -> String {
         let StorageKey { group, version, .. } = &self.storage;

@@ -83,7 +83,7 @@ impl Registry {
 
     /// The object as clients read it, if the watch cache has it: the store only says whether that is still how it is. Should it be another by
     /// now, that comes along.
-    pub(crate) async fn confirmed(&self, subject: &Subject) -> Result<Option<[Bytes; 2]>> {
+    pub(crate) async fn confirmed(&self, subject: &Subject) -> Result<Option<Dated>> {
         let kind = &subject.kind;
         if !kind.is_stored() || kind.strategy.converter().is_some() {
             return Ok(None);
@@ -93,10 +93,10 @@ impl Registry {
         let later = RangeRequest { min_mod_revision: known.revision + 1, ..RangeRequest::key(key) };
         let mut found = self.store.range(later).await?;
         match found.kvs.pop() {
-            Some(other) => Stored::from(other).served(kind).map(|bytes| Some([bytes, Bytes::new()])),
+            Some(other) => Ok((!kind.converts()).then(|| Dated::new(other.value, other.mod_revision))),
             None if found.count == 0 => Err(Error::NotFound(subject.target())),
             // A store that was restored from a backup is behind the cache.
-            None => Ok((found.revision >= known.revision).then(|| known.pieces())),
+            None => Ok((found.revision >= known.revision).then_some(known)),
         }
     }
 

@@ -26,8 +26,8 @@ struct Session {
     deadline: Pin<Box<Sleep>>,
     stage: Stage,
     mark_initial: bool,
-    /// Whether the cache has objects in the version that is watched.
-    is_stored: bool,
+    /// What the kind says, which is too slow to ask for each event of each watcher.
+    is_cached: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl Registry {
             frames: Arc::clone(&self.frames),
             deadline: Box::pin(tokio::time::sleep(self.watch_timeout(options))),
             stage: Stage::Initial,
-            is_stored: subject.kind.is_stored() || subject.kind.strategy.converter().is_some(),
+            is_cached: subject.kind.is_cached(),
             mark_initial: initial == Some(true) && options.bookmarks,
         });
         Ok(match session {
@@ -143,7 +143,7 @@ impl Session {
 
     fn change(&mut self, told: &Told) -> Option<Bytes> {
         let live = (self.stage == Stage::Live).then_some(&*self.frames);
-        if self.is_stored {
+        if self.is_cached {
             return self.presenter.change(&self.kind, told, live);
         }
         self.presenter.change(&self.kind, &Told::new(told.kind, told.entry.served(&self.kind).ok()?), live)

@@ -22,12 +22,11 @@ impl Inner {
             Box::pin(self.registry.cache(&subject.kind)?.wait_for(revision)).await?;
         }
         let bytes = match self.registry.confirmed(subject).await? {
-            Some([whole, rest]) if rest.is_empty() => whole,
-            Some(pieces) if call.accept.form == Form::Object => {
+            Some(object) if object.is_large() && call.accept.form == Form::Object => {
                 let ty = HeaderValue::from_static(Format::Json.media_type());
-                return Ok(answer::typed(StatusCode::OK, ty, Body::chunks(pieces)));
+                return Ok(answer::typed(StatusCode::OK, ty, Body::chunks(object.pieces())));
             }
-            Some(pieces) => pieces.concat().into(),
+            Some(object) => object.bytes(),
             None => Box::pin(self.registry.get(subject)).await?.served(&subject.kind)?,
         };
         self.single(call, subject, StatusCode::OK, bytes)
