@@ -31,6 +31,14 @@ pub async fn anonymous(path: &Path) -> Result<Client, Failure> {
 /// # Errors
 /// If the file or address is unusable, or if this process runs in no cluster.
 pub async fn connect(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Client, Failure> {
+    Ok(reach::client(find(kubeconfig, master).await?)?)
+}
+
+/// What [`connect`] makes its client of.
+///
+/// # Errors
+/// As that.
+pub async fn find(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Config, Failure> {
     let master = master.filter(|url| !url.is_empty());
     let mut config = match (kubeconfig, master) {
         (Some(path), _) => read(path).await?,
@@ -42,7 +50,7 @@ pub async fn connect(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<
     if let Some(url) = master {
         config.cluster_url = url.parse()?;
     }
-    Ok(reach::client(config)?)
+    Ok(config)
 }
 
 async fn read(path: &Path) -> Result<Config, Failure> {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use kube_api::pki::{Identity, Pki};
-use kube_api::serve::{ServeConfig, serve, tls_config};
+use kube_api::serve::{ServeConfig, TlsLimits, serve};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -92,6 +92,16 @@ impl Health {
     /// # Errors
     /// If the address is taken or the certificate unusable.
     pub async fn serve(self, endpoint: Endpoint, shutdown: CancellationToken) -> Result<(), Failure> {
+        self.serve_within(endpoint, &TlsLimits::default(), shutdown).await
+    }
+
+    /// The same for clients who keep to some limits.
+    pub(crate) async fn serve_within(
+        self,
+        endpoint: Endpoint,
+        limits: &TlsLimits,
+        shutdown: CancellationToken,
+    ) -> Result<(), Failure> {
         if endpoint.address.port() == 0 {
             return Ok(());
         }
@@ -100,7 +110,7 @@ impl Health {
             .map_err(|error| format!("listening on {}: {error}", endpoint.address))?;
         let (identity, own) = endpoint.identity()?;
         let authority = self.gate.as_ref().and_then(|gate| gate.authority.as_ref()).unwrap_or(&own);
-        let tls = tls_config(&identity, authority)?;
+        let tls = limits.config(&identity, authority)?;
         let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
             let health = self.clone();
             async move { Ok::<_, Infallible>(health.answer(&request).await) }
@@ -111,9 +121,7 @@ impl Health {
 
     /// The same on a port that something else may have: then it goes without, and says so.
     pub async fn serve_if_free(self, endpoint: Endpoint, shutdown: CancellationToken) {
-        if let Err(error) = self.serve(endpoint, shutdown).await {
-            tracing::warn!(%error, "no metrics are served");
-        }
+        self.serve(endpoint, shutdown).await.unwrap_or_else(go_without);
     }
 
     async fn answer<B>(&self, request: &Request<B>) -> Response<Full<Bytes>> {
@@ -162,6 +170,10 @@ impl Health {
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string()),
         }
     }
+}
+
+pub(crate) fn go_without(error: Failure) {
+    tracing::warn!(%error, "no metrics are served");
 }
 
 fn is_verbose(word: &str) -> bool {

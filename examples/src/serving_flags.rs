@@ -1,5 +1,7 @@
 //! Where a component tells how it is, and whom: upstream's flags for that.
 
+mod ignored;
+
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,8 +12,11 @@ use kube::{Api, Client};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::health::{Endpoint, Gate, Health};
+use crate::health::{Endpoint, Gate, Health, go_without};
+use crate::tls_flags::TlsFlags;
 use crate::{Failure, client};
+
+pub use ignored::IGNORED;
 
 /// The flags of a component that serves nothing else.
 #[derive(Args, Debug)]
@@ -29,6 +34,8 @@ pub struct ServingFlags {
     /// Its private key, PEM.
     #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
     tls_private_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    tls: TlsFlags,
     /// The kubeconfig to ask with who a caller of /metrics is [default: --authorization-kubeconfig].
     #[arg(long, value_name = "FILE")]
     authentication_kubeconfig: Option<PathBuf>,
@@ -94,12 +101,13 @@ impl ServingFlags {
             address: SocketAddr::new(self.bind_address, self.secure_port.unwrap_or(port)),
             identity: self.tls_cert_file.clone().zip(self.tls_private_key_file.clone()),
         };
-        let is_wanted = self.secure_port.is_some();
+        let (is_wanted, limits) = (self.secure_port.is_some(), self.tls.limits());
         async move {
+            let served = health.serve_within(endpoint, &limits, shutdown).await;
             if is_wanted {
-                return health.serve(endpoint, shutdown).await;
+                return served;
             }
-            health.serve_if_free(endpoint, shutdown).await;
+            served.unwrap_or_else(go_without);
             Ok(())
         }
     }

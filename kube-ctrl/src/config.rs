@@ -2,6 +2,7 @@
 
 use crate::controllers::ROWS;
 use crate::horizontalpodautoscaler::AutoscalingConfig;
+use crate::persistentvolume::RecyclerTemplates;
 use crate::upstream::renamed;
 use crate::{Clock, Error, Result};
 use std::time::Duration;
@@ -50,8 +51,12 @@ pub struct Config {
     pub service_cidrs: Vec<ipnet::IpNet>,
     /// The most endpoints that are put into a slice, 1 to 1000. Default: 100.
     pub max_endpoints_per_slice: usize,
+    /// The most addresses of a subset of hand-written Endpoints that get into a slice, 1 to 1000. Default: 1000.
+    pub max_mirrored_endpoints: usize,
     /// How long a node may be silent before it counts as unreachable. Default: 40 s.
     pub node_monitor_grace: Duration,
+    /// The same for a node that has never reported, from its creation. Default: 1 min.
+    pub node_startup_grace: Duration,
     /// How often nodes are looked at. Default: 5 s.
     pub node_monitor_period: Duration,
     /// How many ended pods are kept before the oldest are deleted; 0 keeps all. Default: 12500.
@@ -60,6 +65,13 @@ pub struct Config {
     pub autoscaling: AutoscalingConfig,
     /// The image whose `find` empties volumes with the reclaim policy `Recycle`. Default: Debian, as upstream.
     pub recycler_image: String,
+    /// The pods that do so instead. Default: none.
+    pub recycler_templates: RecyclerTemplates,
+    /// How long a node that is not ready may keep a volume that it has mounted and that nobody wants there; `None`: until it is marked as out
+    /// of service. Default: 6 min.
+    pub force_detach_after: Option<Duration>,
+    /// After so long without a use a token in a Secret that was made by itself is invalid, and after as long again deleted. Default: 365 days.
+    pub legacy_token_period: Duration,
     /// How many keys may wait in one controller's queue. Where there are more, everything is looked at again. Default: 100000.
     pub queue_capacity: usize,
     /// The wall clock. Default: the machine's time at the moment of the call, moving with tokio's clock.
@@ -78,11 +90,16 @@ impl Default for Config {
             node_cidr_mask_ipv6: 64,
             service_cidrs: Vec::new(),
             max_endpoints_per_slice: crate::endpointslice::CAPACITY,
+            max_mirrored_endpoints: crate::endpointslicemirroring::CAPACITY,
             node_monitor_grace: Duration::from_secs(40),
+            node_startup_grace: Duration::from_secs(60),
             node_monitor_period: Duration::from_secs(5),
             terminated_pod_threshold: 12_500,
             autoscaling: AutoscalingConfig::default(),
             recycler_image: crate::persistentvolume::RECYCLER_IMAGE.into(),
+            recycler_templates: RecyclerTemplates::default(),
+            force_detach_after: Some(crate::attachdetach::PATIENCE),
+            legacy_token_period: crate::serviceaccounttoken::YEAR,
             queue_capacity: 100_000,
             clock: Clock::system(),
             seed: 0,
@@ -107,9 +124,14 @@ impl Config {
         if self.node_monitor_period.is_zero() {
             return Err(Error::Config("the node monitor period is zero"));
         }
-        if !(1..=1000).contains(&self.max_endpoints_per_slice) {
+        if ![self.max_endpoints_per_slice, self.max_mirrored_endpoints].iter().all(|n| (1..=1000).contains(n))
+        {
             return Err(Error::Config("a slice must have room for 1 to 1000 endpoints"));
         }
+        if self.legacy_token_period.is_zero() {
+            return Err(Error::Config("the period of legacy tokens is zero"));
+        }
+        self.recycler_templates.validate()?;
         self.autoscaling.validate()?;
         crate::nodeipam::Pool::all(self).map(|_| ())
     }

@@ -79,7 +79,7 @@ pub(crate) const ROWS: &[Row] = &[
         s.add_with(|informers, config| serviceaccounttoken::TokenController::new(informers, &config.root_ca))
     }),
     row("legacy-serviceaccount-token-cleaner-controller", |s| {
-        s.add(serviceaccounttoken::LegacyTokenCleaner::new)
+        s.add_with(serviceaccounttoken::LegacyTokenCleaner::configured)
     }),
     row("resourcequota-controller", |s| {
         let (tasks, shutdown) = (s.tasks.clone(), s.shutdown.clone());
@@ -88,7 +88,7 @@ pub(crate) const ROWS: &[Row] = &[
         })
     }),
     row("endpointslice-mirroring-controller", |s| {
-        s.add(endpointslicemirroring::EndpointSliceMirroringController::new)
+        s.add_with(endpointslicemirroring::EndpointSliceMirroringController::configured)
     }),
     row("certificatesigningrequest-approving-controller", |s| s.add(certificates::CsrApprover::new)),
     row("certificatesigningrequest-signing-controller", |s| {
@@ -106,7 +106,7 @@ pub(crate) const ROWS: &[Row] = &[
     row("ttl-controller", |s| s.add(ttl::TtlController::new)),
     row("service-cidr-controller", |s| s.add(servicecidr::ServiceCidrController::new)),
     row("persistentvolume-attach-detach-controller", |s| {
-        s.add_with(|informers, config| attachdetach::AttachDetachController::new(informers, config.clock))
+        s.add_with(attachdetach::AttachDetachController::configured)
     }),
     row("volumeattributesclass-protection-controller", |s| {
         s.add(volumeprotection::ClassProtectionController::new)

@@ -10,8 +10,7 @@ use kube_sched::plugins::DynamicResources;
 use kube_sched::{LeaderElection, Settings};
 
 use super::gates::Gates;
-use super::ignored;
-use crate::serving_flags::ServingFlags;
+use crate::serving_flags::{IGNORED, ServingFlags};
 use crate::{Failure, client, stock_flags};
 
 /// Assigns pods to nodes.
@@ -89,7 +88,7 @@ impl Flags {
     /// # Errors
     /// As clap has them, among them the wish for help.
     pub(super) fn read() -> Result<Self, clap::Error> {
-        stock_flags::read(ignored::FLAGS)
+        stock_flags::read(IGNORED)
     }
 
     /// The log level in the subscriber's words.

@@ -12,7 +12,6 @@
 
 mod flags;
 mod gates;
-mod ignored;
 
 use std::process::ExitCode;
 use std::sync::Arc;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::tls::{Limits, config};
-use super::{FrontProxies, ServeConfig, TlsError};
+use super::{FrontProxies, ServeConfig, TlsError, TlsLimits};
 use crate::pki::Identity;
 use crate::reload::EVERY;
 
@@ -83,13 +82,13 @@ impl TlsFiles {
         let [cert_pem, key_pem, client_ca, proxies_ca] = texts.clone();
         let (identity, client_ca) = (Identity { cert_pem: cert_pem?, key_pem: key_pem? }, client_ca?);
         let proxies_ca = proxies_ca?;
-        let limits = Limits { only_newest: self.only_newest, cipher_suites: self.cipher_suites.clone() };
+        let limits = TlsLimits { only_newest: self.only_newest, cipher_suites: self.cipher_suites.clone() };
         let made = || -> Result<Served, TlsError> {
             if self.proxies_ca.is_none() {
-                return Ok((config(&identity, &client_ca, &limits)?, None));
+                return Ok((limits.config(&identity, &client_ca)?, None));
             }
             let proxies = FrontProxies::new(&proxies_ca, &client_ca)?;
-            Ok((config(&identity, &proxies.authorities(), &limits)?, Some(proxies)))
+            Ok((limits.config(&identity, &proxies.authorities())?, Some(proxies)))
         };
         made().map_err(|error| {
             let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));

@@ -42,7 +42,7 @@ pub(crate) use certificate::{Credential, FrontProxy};
 pub use config::ServeConfig;
 pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;
-pub use tls::{TlsError, tls_config, tls_config_with};
+pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
 
 use connection::Server;
 use seats::Seats;

@@ -34,21 +34,38 @@ pub enum TlsError {
 /// # Errors
 /// [`TlsError`] if the PEM texts are malformed or do not belong together.
 pub fn tls_config(identity: &Identity, client_ca_pem: &str) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-    config(identity, client_ca_pem, &Limits::default())
+    TlsLimits::default().config(identity, client_ca_pem)
 }
 
 static NEWEST: &[&SupportedProtocolVersion] = &[&TLS13];
 
 /// What clients may use of TLS.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Limits {
-    /// TLS 1.3 alone.
-    pub(super) only_newest: bool,
-    /// Names of cipher suites for TLS 1.2; any if there are none.
-    pub(super) cipher_suites: Vec<String>,
+#[non_exhaustive]
+pub struct TlsLimits {
+    /// TLS 1.3 alone. Default: 1.2 will do.
+    pub only_newest: bool,
+    /// Names of cipher suites for TLS 1.2. Default: none, which allows all that are safe.
+    pub cipher_suites: Vec<String>,
 }
 
-impl Limits {
+impl TlsLimits {
+    /// [`tls_config`] for clients who keep to these limits.
+    ///
+    /// # Errors
+    /// As that.
+    pub fn config(
+        &self,
+        identity: &Identity,
+        client_ca_pem: &str,
+    ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
+        let certs = certificates(&identity.cert_pem, "the serving certificate")?;
+        let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
+            .map_err(|_| TlsError::Pem { what: "the serving key" })?;
+        let certified = CertifiedKey::from_der(certs, key, &default_provider()).map_err(mismatch)?;
+        limited(Arc::new(SingleCertAndKey::from(certified)), client_ca_pem, self)
+    }
+
     fn versions(&self) -> &'static [&'static SupportedProtocolVersion] {
         if self.only_newest { NEWEST } else { rustls::DEFAULT_VERSIONS }
     }
@@ -59,20 +76,7 @@ impl Limits {
     }
 }
 
-/// The same for clients who keep to some limits.
-pub(super) fn config(
-    identity: &Identity,
-    client_ca_pem: &str,
-    limits: &Limits,
-) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-    let certs = certificates(&identity.cert_pem, "the serving certificate")?;
-    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
-        .map_err(|_| TlsError::Pem { what: "the serving key" })?;
-    let certified = CertifiedKey::from_der(certs, key, &default_provider()).map_err(mismatch)?;
-    limited(Arc::new(SingleCertAndKey::from(certified)), client_ca_pem, limits)
-}
-
-/// The same for a server whose certificate changes while it runs: `certificates` is asked at each handshake.
+/// [`tls_config`] for a server whose certificate changes while it runs: `certificates` is asked at each handshake.
 ///
 /// # Errors
 /// [`TlsError`] if the authority is malformed.
@@ -80,13 +84,13 @@ pub fn tls_config_with(
     certificates: Arc<dyn ResolvesServerCert>,
     client_ca_pem: &str,
 ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-    limited(certificates, client_ca_pem, &Limits::default())
+    limited(certificates, client_ca_pem, &TlsLimits::default())
 }
 
 fn limited(
     certificates: Arc<dyn ResolvesServerCert>,
     client_ca_pem: &str,
-    limits: &Limits,
+    limits: &TlsLimits,
 ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in self::certificates(client_ca_pem, "the client authority")? {

@@ -14,16 +14,19 @@ use crate::metrics::Tally;
 use crate::pods::{self, BY_NODE};
 use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
 use crate::storage::{self, BY_CLAIM, annotation};
-use crate::{Clock, Result};
+use crate::{Clock, Config, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// On a node: its agent leaves attaching to this controller.
 const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
+/// How long a node that is not ready may keep what it has mounted, by default.
+pub(crate) const PATIENCE: Duration = Duration::from_mins(6);
 /// On a node: what ended pods have used stays attached.
 const KEEP_TERMINATED: &str = "volumes.kubernetes.io/keep-terminated-pod-volumes";
 /// The index of attachments by node.
@@ -41,6 +44,7 @@ pub struct AttachDetachController {
     drivers: Informer<CSIDriver>,
     attachments: Informer<VolumeAttachment>,
     clock: Clock,
+    patience: Option<Duration>,
     memory: Mutex<HashMap<String, Memory>>,
 }
 
@@ -63,6 +67,8 @@ pub struct View {
     present: Vec<Present>,
     /// The problems that have not been told yet.
     news: Vec<plan::Problem>,
+    /// How long the node may keep what it has mounted while it is not ready.
+    patience: Option<Duration>,
 }
 
 /// A volume that pods of the node use.
@@ -102,8 +108,14 @@ impl AttachDetachController {
             drivers: informers.get(),
             attachments,
             clock,
+            patience: Some(PATIENCE),
             memory: Mutex::default(),
         }
+    }
+
+    /// The same with the clock and the patience of a configuration.
+    pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
+        Self { patience: config.force_detach_after, ..Self::new(informers, config.clock) }
     }
 
     /// The volume behind a claim of a pod, if it is bound.
@@ -231,7 +243,7 @@ impl Reconcile for AttachDetachController {
         if !present.is_empty() || !memory.told.is_empty() {
             self.memory.lock().insert(name.clone(), memory);
         }
-        Ok(Some(View { name, node, wanted, present, news }))
+        Ok(Some(View { name, node, wanted, present, news, patience: self.patience }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {

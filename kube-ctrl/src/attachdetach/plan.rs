@@ -3,8 +3,8 @@
 use super::{Present, View, Wanted};
 use crate::runner::{Action, Delete, Note, Patch, Plan, Target};
 use crate::{nodelifecycle, pods};
-use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{AttachedVolume, Node, PersistentVolume, Pod};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{AttachedVolume, PersistentVolume, Pod};
 use k8s_openapi::api::storage::v1::{VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec};
 use kube::api::ObjectMeta;
 use ring::digest::{SHA256, digest};
@@ -12,8 +12,6 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How long a node that is not ready may keep what it has mounted.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(6);
 /// On a node: somebody has seen to it that nothing runs there any more.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
@@ -103,14 +101,10 @@ fn taken_by(wanted: &Wanted, users: &[Arc<Pod>]) -> String {
 
 /// When an attachment that nobody wants may go, and what forces it if it may still be mounted; none if only the node's agent can tell, or if its
 /// volume has no name that the agent could tell.
-fn leaves_at(
-    node: Option<&Node>,
-    present: &Present,
-    now: Timestamp,
-) -> Option<(Timestamp, Option<&'static str>)> {
+fn leaves_at(view: &View, present: &Present, now: Timestamp) -> Option<(Timestamp, Option<&'static str>)> {
     let since = present.unwanted?;
-    let given_up = (since.checked_add(PATIENCE).unwrap_or(Timestamp::MAX), Some("timeout"));
-    let Some(node) = node else { return Some(given_up) };
+    let given_up = view.patience.and_then(|wait| Some((since.checked_add(wait).ok()?, Some("timeout"))));
+    let Some(node) = view.node.as_deref() else { return given_up };
     let used = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
     let name = present.volume.as_deref().and_then(unique_name)?;
     let is_mounted = used.into_iter().any(|used| *used == name);
@@ -119,14 +113,14 @@ fn leaves_at(
         false => Some((now, None)),
         true if is_out => Some((now, Some("out-of-service"))),
         true if nodelifecycle::is_ready(node) => None,
-        true => Some(given_up),
+        true => given_up,
     }
 }
 
 /// Why volumes are taken from a node that may still use them, each for itself.
 pub(super) fn forced(view: &View, now: Timestamp) -> Vec<&'static str> {
     let present = view.present.iter().filter(|present| !is_leaving(present));
-    let leaving = present.filter_map(|present| leaves_at(view.node.as_deref(), present, now));
+    let leaving = present.filter_map(|present| leaves_at(view, present, now));
     leaving.filter(|(at, _)| *at <= now).filter_map(|(_, reason)| reason).collect()
 }
 
@@ -142,7 +136,7 @@ pub(super) fn is_attached(attachment: &VolumeAttachment) -> bool {
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let (mut plan, mut leaving, mut attached) = (Plan::nothing(), Vec::new(), Vec::new());
     for present in &view.present {
-        let due = leaves_at(view.node.as_deref(), present, now).map(|(at, _)| at);
+        let due = leaves_at(view, present, now).map(|(at, _)| at);
         match due {
             _ if is_leaving(present) => {}
             Some(at) if at <= now => {

@@ -57,7 +57,7 @@ fn view(
     });
     let present: Vec<Present> = present.into_iter().collect();
     let news = plan::problems(&wanted, &present);
-    View { name: "n".into(), node, wanted, present, news }
+    View { name: "n".into(), node, wanted, present, news, patience: Some(super::PATIENCE) }
 }
 
 /// What a plan does, in words.
@@ -122,6 +122,15 @@ fn a_volume_is_detached_once_it_is_not_mounted_or_its_node_is_lost() {
     check(node(false, status), 6, &["[]", "detach"], None);
     check(None, 2, &[], Some(240));
     check(None, 6, &["detach"], None);
+}
+
+#[test]
+fn a_volume_stays_with_a_lost_node_where_nothing_is_forced() {
+    let status = json!({"volumesAttached": [{"name": DISK, "devicePath": ""}], "volumesInUse": [DISK]});
+    for node in [node(false, status), None] {
+        let view = view(node, BTreeMap::new(), Some((json!({"attached": true}), Some(0))));
+        assert_eq!(plan(&View { patience: None, ..view }, at(99)), Plan::nothing());
+    }
 }
 
 #[test]

@@ -7,12 +7,14 @@ mod tests;
 use crate::endpointslice::service_of;
 use crate::metrics::Tally;
 use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
-use crate::{Result, backends};
+use crate::{Config, Result, backends};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Endpoints, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use std::sync::Arc;
 
+/// The most addresses of a subset that are mirrored, by default.
+pub(crate) const CAPACITY: usize = 1000;
 const BY_SERVICE: &str = "mirrored service";
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// Endpoints that are somebody's lock and lead nowhere.
@@ -25,6 +27,7 @@ pub struct EndpointSliceMirroringController {
     services: Informer<Service>,
     endpoints: Informer<Endpoints>,
     slices: Informer<EndpointSlice>,
+    capacity: usize,
 }
 
 /// Endpoints to mirror, if there are any, and their slices.
@@ -41,7 +44,12 @@ impl EndpointSliceMirroringController {
         slices.index(BY_SERVICE, |slice| {
             service_of(slice, plan::MANAGER).map(|key| key.to_string()).into_iter().collect()
         });
-        Self { services: informers.get(), endpoints: informers.get(), slices }
+        Self { services: informers.get(), endpoints: informers.get(), slices, capacity: CAPACITY }
+    }
+
+    /// The same with the capacity of a configuration.
+    pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
+        Self { capacity: config.max_mirrored_endpoints, ..Self::new(informers) }
     }
 }
 
@@ -76,7 +84,7 @@ impl Reconcile for EndpointSliceMirroringController {
     }
 
     fn plan(&self, view: &View, _: Timestamp) -> Plan {
-        plan::plan(view)
+        plan::plan(view, self.capacity)
     }
 
     fn count(&self, _: &View, look: &Look<'_>) -> Vec<Tally> {

@@ -11,8 +11,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 pub(super) const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
-/// The most addresses of a subset that are mirrored.
-const CAPACITY: usize = 1000;
 /// Annotations that are about the Endpoints object alone.
 const OWN: [&str; 2] =
     ["endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"];
@@ -32,9 +30,9 @@ struct Skipped {
     too_many: usize,
 }
 
-pub(super) fn plan(view: &View) -> Plan {
+pub(super) fn plan(view: &View, capacity: usize) -> Plan {
     let mut skipped = Skipped::default();
-    let wanted = view.endpoints.as_ref().map_or_else(Vec::new, |found| wanted(found, &mut skipped));
+    let wanted = view.endpoints.as_ref().map_or_else(Vec::new, |found| wanted(found, capacity, &mut skipped));
     let mut rest = view.slices.clone();
     let (mut actions, mut homeless) = (Vec::new(), Vec::new());
     // First whose slice is there, and then whoever can take over one that is left.
@@ -50,7 +48,7 @@ pub(super) fn plan(view: &View) -> Plan {
     }
     actions.extend(rest.iter().map(|slice| Action::from(Delete::of(Target::of(slice.as_ref())))));
     let mut steps = if actions.is_empty() { actions } else { vec![Action::Together(actions)] };
-    steps.extend(view.endpoints.iter().flat_map(|endpoints| complaints(endpoints, &skipped)));
+    steps.extend(view.endpoints.iter().flat_map(|endpoints| complaints(endpoints, capacity, &skipped)));
     Plan::of(steps)
 }
 
@@ -65,14 +63,14 @@ fn take(
     slices.iter().position(|slice| fits(slice)).map(|at| slices.remove(at))
 }
 
-fn wanted(endpoints: &Endpoints, skipped: &mut Skipped) -> Vec<Wanted> {
+fn wanted(endpoints: &Endpoints, capacity: usize, skipped: &mut Skipped) -> Vec<Wanted> {
     let mut all: Vec<Wanted> = Vec::new();
     for subset in endpoints.subsets.iter().flatten() {
         let ports = ports(subset);
         for (address_type, endpoint) in addresses(subset, skipped) {
             let same = |wanted: &&mut Wanted| wanted.address_type == address_type && wanted.ports == ports;
             match all.iter_mut().find(same) {
-                Some(wanted) if wanted.endpoints.len() >= CAPACITY => skipped.too_many += 1,
+                Some(wanted) if wanted.endpoints.len() >= capacity => skipped.too_many += 1,
                 Some(wanted) => wanted.endpoints.push(endpoint),
                 None => all.push(Wanted { address_type, ports: ports.clone(), endpoints: vec![endpoint] }),
             }
@@ -149,7 +147,7 @@ fn fresh(endpoints: &Endpoints) -> ObjectMeta {
     }
 }
 
-fn complaints(endpoints: &Endpoints, skipped: &Skipped) -> Vec<Action> {
+fn complaints(endpoints: &Endpoints, capacity: usize, skipped: &Skipped) -> Vec<Action> {
     let note = |reason, message| -> Action {
         Note { about: reference(endpoints), severity: Severity::Warning, reason, message }.into()
     };
@@ -162,7 +160,7 @@ fn complaints(endpoints: &Endpoints, skipped: &Skipped) -> Vec<Action> {
     if skipped.too_many > 0 {
         let all = skipped.too_many + skipped.invalid;
         let message = format!(
-            "A max of {CAPACITY} addresses can be mirrored to EndpointSlices per Endpoints subset. {all} addresses were skipped"
+            "A max of {capacity} addresses can be mirrored to EndpointSlices per Endpoints subset. {all} addresses were skipped"
         );
         notes.push(note("TooManyAddressesToMirror", message));
     }

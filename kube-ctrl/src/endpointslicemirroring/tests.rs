@@ -12,7 +12,7 @@ fn endpoints(subsets: Value) -> Option<Arc<Endpoints>> {
 /// What is done, in the order of the steps: created and updated slices, and a word for everything else.
 fn writes(view: &View) -> (Vec<Arc<EndpointSlice>>, Vec<String>) {
     let (mut slices, mut words) = (Vec::new(), Vec::new());
-    for action in plan(view).actions {
+    for action in plan(view, 2).actions {
         let inner = if let Action::Together(inner) = action { inner } else { vec![action] };
         for action in inner {
             match action {
@@ -85,4 +85,13 @@ fn locks_and_what_says_so_are_not_mirrored() {
     assert!(!is_hand_written(&with("labels", SKIP, "true")));
     assert!(is_hand_written(&with("labels", SKIP, "false")));
     assert!(!is_hand_written(&with("annotations", LEADER, "{}")));
+}
+
+#[test]
+fn addresses_beyond_the_capacity_are_left_out_and_counted() {
+    let addresses: Vec<_> = (1..=5).map(|n| json!({"ip": format!("10.0.0.{n}")})).collect();
+    let (slices, words) =
+        writes(&View { endpoints: endpoints(json!([{"addresses": addresses}])), slices: Vec::new() });
+    let said = "A max of 2 addresses can be mirrored to EndpointSlices per Endpoints subset. 3 addresses were skipped";
+    assert_eq!((slices[0].endpoints.len(), words), (2, vec![said.to_owned()]));
 }

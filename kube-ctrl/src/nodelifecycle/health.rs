@@ -5,10 +5,16 @@ use k8s_openapi::api::core::v1::{Node, NodeCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
 use std::time::Duration;
 
-/// A node that has never reported gets this long from its creation.
-const STARTUP_GRACE: Duration = Duration::from_secs(60);
 /// The conditions nobody vouches for when a node is silent.
 const CONDITIONS: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
+
+/// How long a node may be silent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Grace {
+    pub(super) usual: Duration,
+    /// One that has never reported, from its creation.
+    pub(super) startup: Duration,
+}
 
 /// The last heartbeats seen, and when they were seen on our own clock.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,8 +54,8 @@ pub(super) fn probe(known: Option<&Probe>, node: &Node, renewed: Option<MicroTim
 }
 
 /// Whether a node has been silent for too long.
-pub(super) fn is_silent(node: &Node, probe: &Probe, grace: Duration, now: Timestamp) -> bool {
-    let grace = if condition(node, "Ready").is_none() { STARTUP_GRACE.max(grace) } else { grace };
+pub(super) fn is_silent(node: &Node, probe: &Probe, grace: Grace, now: Timestamp) -> bool {
+    let grace = if condition(node, "Ready").is_none() { grace.startup } else { grace.usual };
     let limit = SignedDuration::try_from(grace).unwrap_or(SignedDuration::MAX);
     now.duration_since(probe.at) > limit
 }

@@ -34,7 +34,7 @@ pub struct NodeLifecycleController {
     leases: Informer<Lease>,
     pods: Informer<Pod>,
     clock: Clock,
-    grace: Duration,
+    grace: health::Grace,
     period: Duration,
     memory: Mutex<HashMap<String, health::Probe>>,
     pace: Mutex<Pace>,
@@ -45,7 +45,7 @@ pub struct NodeLifecycleController {
 pub struct View {
     node: Arc<Node>,
     probe: health::Probe,
-    grace: Duration,
+    grace: health::Grace,
     pods: Vec<Arc<Pod>>,
     /// Whether pods may be evicted from nodes now: not when everything seems to be down, and not too many at once.
     eviction: pace::Eviction,
@@ -63,7 +63,7 @@ impl NodeLifecycleController {
             leases: informers.get(),
             pods,
             clock: config.clock,
-            grace: config.node_monitor_grace,
+            grace: health::Grace { usual: config.node_monitor_grace, startup: config.node_startup_grace },
             period: config.node_monitor_period,
             memory: Mutex::default(),
             pace: Mutex::default(),

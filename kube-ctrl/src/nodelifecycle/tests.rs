@@ -8,6 +8,9 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
+const GRACE: health::Grace =
+    health::Grace { usual: Duration::from_secs(40), startup: Duration::from_secs(60) };
+
 fn at(time: &str) -> Timestamp {
     format!("2026-01-01T{time}Z").parse().unwrap()
 }
@@ -73,19 +76,18 @@ fn any_new_heartbeat_counts() {
     let first = probe(None, &node, lease("00:00:10"), at("00:01:00"));
     let same = probe(Some(&first), &node, lease("00:00:10"), at("00:01:30"));
     assert_eq!(same.at, at("00:01:00"), "the same renewal is no sign of life, however the clocks stand");
-    let grace = Duration::from_secs(40);
-    assert!(!health::is_silent(&node, &same, grace, at("00:01:40")));
-    assert!(health::is_silent(&node, &same, grace, at("00:01:41")));
+    assert!(!health::is_silent(&node, &same, GRACE, at("00:01:40")));
+    assert!(health::is_silent(&node, &same, GRACE, at("00:01:41")));
     let renewed = probe(Some(&same), &node, lease("00:00:20"), at("00:01:41"));
-    assert!(!health::is_silent(&node, &renewed, grace, at("00:02:21")));
+    assert!(!health::is_silent(&node, &renewed, GRACE, at("00:02:21")));
 }
 
 #[test]
 fn a_node_that_never_reported_gets_a_minute() {
     let node = node(&[], json!([]));
     let first = probe(None, &node, None, at("00:00:30"));
-    assert!(!health::is_silent(&node, &first, Duration::from_secs(40), at("00:01:00")));
-    assert!(health::is_silent(&node, &first, Duration::from_secs(40), at("00:01:01")));
+    assert!(!health::is_silent(&node, &first, GRACE, at("00:01:00")));
+    assert!(health::is_silent(&node, &first, GRACE, at("00:01:01")));
     let silenced = health::silenced(&node, at("00:01:01")).unwrap();
     assert_eq!(
         health::condition(&silenced, "Ready").unwrap().reason.as_deref(),

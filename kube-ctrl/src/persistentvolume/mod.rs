@@ -14,7 +14,7 @@ mod tests;
 mod volume;
 
 pub(crate) use recycle::RECYCLER_IMAGE;
-pub use recycle::{RecycleView, Recycler};
+pub use recycle::{RecycleView, Recycler, RecyclerTemplates};
 
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::storage::{self, BIND_COMPLETED, BY_CLAIM, annotation, claim_of, claimed_class};

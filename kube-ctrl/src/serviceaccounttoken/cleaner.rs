@@ -1,10 +1,10 @@
 //! Tokens that nobody has used for a year.
 
 use super::{ACCOUNT, BY_OTHER, TYPE, account_of, secrets_of};
-use crate::Result;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
+use crate::{Config, Result};
+use jiff::Timestamp;
 use jiff::civil::Date;
-use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, ServiceAccount};
 use serde_json::json;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 /// Where API servers say since when they take note of who uses such tokens.
 const TRACKING: (&str, &str) = ("kube-system", "kube-apiserver-legacy-service-account-token-tracking");
-const DAY: SignedDuration = SignedDuration::from_hours(24);
-const YEAR: SignedDuration = SignedDuration::from_hours(24 * 365);
+const DAY: Duration = Duration::from_hours(24);
+/// The period, by default.
+pub(crate) const YEAR: Duration = Duration::from_hours(24 * 365);
 
 /// The controller `legacy-serviceaccount-token-cleaner-controller`.
 ///
@@ -27,6 +28,7 @@ pub struct LegacyTokenCleaner {
     accounts: Informer<ServiceAccount>,
     pods: Informer<Pod>,
     maps: Informer<ConfigMap>,
+    period: Duration,
 }
 
 /// A token that was made by itself, and that no pod names.
@@ -42,7 +44,18 @@ impl LegacyTokenCleaner {
     pub fn new(informers: &Arc<Informers>) -> Self {
         let accounts: Informer<ServiceAccount> = informers.get();
         accounts.index(BY_OTHER, |account| secrets_of(account).iter().map(ToString::to_string).collect());
-        Self { secrets: informers.get(), accounts, pods: informers.get(), maps: informers.get() }
+        Self {
+            secrets: informers.get(),
+            accounts,
+            pods: informers.get(),
+            maps: informers.get(),
+            period: YEAR,
+        }
+    }
+
+    /// The same with the period of a configuration in the place of a year.
+    pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
+        Self { period: config.legacy_token_period, ..Self::new(informers) }
     }
 
     fn tracked(&self) -> Option<Date> {
@@ -90,24 +103,25 @@ impl Reconcile for LegacyTokenCleaner {
     }
 
     fn plan(&self, view: &Unused, now: Timestamp) -> Plan {
-        let step = step(view, now);
-        Plan::of(step.into_iter().collect()).again_after(Duration::from_secs(24 * 3600))
+        let step = step(view, self.period, now);
+        Plan::of(step.into_iter().collect()).again_after(DAY)
     }
 }
 
-pub(super) fn step(view: &Unused, now: Timestamp) -> Option<Action> {
+pub(super) fn step(view: &Unused, period: Duration, now: Timestamp) -> Option<Action> {
     let secret = view.secret.as_ref();
-    let before = |ago: SignedDuration| now.checked_sub(ago).unwrap_or(Timestamp::MIN);
+    let before = |ago: Duration| now.checked_sub(ago).unwrap_or(Timestamp::MIN);
     let date = |time: Timestamp| time.strftime("%Y-%m-%d").to_string();
     let label = |name: &str| secret.metadata.labels.as_ref()?.get(name)?.parse::<Date>().ok();
-    let (year_ago, is_labelled) = (date(before(YEAR)), |name: &str| {
+    let (long_ago, is_labelled) = (date(before(period)), |name: &str| {
         secret.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(name))
     });
     let made = secret.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0);
     // Uses on the first day may have been missed.
-    let too_early = view.tracked.to_string() > date(before(YEAR + DAY)) || made >= before(YEAR);
+    let too_early =
+        view.tracked.to_string() > date(before(period.saturating_add(DAY))) || made >= before(period);
     let used = match label(LAST_USED) {
-        Some(date) => date.to_string() >= year_ago,
+        Some(date) => date.to_string() >= long_ago,
         // A date that makes no sense tells nothing.
         None => is_labelled(LAST_USED),
     };
@@ -122,5 +136,5 @@ pub(super) fn step(view: &Unused, now: Timestamp) -> Option<Action> {
     };
     let resource_version = secret.metadata.resource_version.clone();
     let delete = Delete { resource_version, ..Delete::of(Target::of(secret)) };
-    (invalid.to_string() < year_ago).then(|| delete.into())
+    (invalid.to_string() < long_ago).then(|| delete.into())
 }

@@ -8,6 +8,7 @@ mod cleaner;
 mod tests;
 
 pub use cleaner::LegacyTokenCleaner;
+pub(crate) use cleaner::YEAR;
 
 use crate::runner::{Action, Delete, Informer, Informers, Key, Plan, Reconcile, Target, Wiring};
 use crate::storage::annotation;

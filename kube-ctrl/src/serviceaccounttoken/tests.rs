@@ -48,7 +48,7 @@ fn a_secret_goes_with_its_account_and_is_forgotten_by_it() {
 fn a_token_is_used_marked_and_deleted_a_year_apart() {
     let check = |tracked: &str, labels: Value, expected: &str| {
         let view = Unused { secret: secret(json!({}), labels.clone()), tracked: tracked.parse().unwrap() };
-        let found = match step(&view, "2026-06-01T12:00:00Z".parse().unwrap()) {
+        let found = match step(&view, YEAR, "2026-06-01T12:00:00Z".parse().unwrap()) {
             None => "kept".to_owned(),
             Some(Action::Patch(patch)) => patch.body["metadata"]["labels"].to_string(),
             Some(Action::Delete(_)) => "deleted".to_owned(),

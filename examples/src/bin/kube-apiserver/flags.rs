@@ -11,6 +11,7 @@ use examples::audit_flags::AuditFlags;
 use examples::deciders::DeciderFlags;
 use examples::encryption::EncryptionFlags;
 use examples::etcd::EtcdFlags;
+use examples::tls_flags::TlsFlags;
 use examples::users::UserFlags;
 use examples::{Failure, machine, stock_flags};
 use ipnet::IpNet;
@@ -51,12 +52,8 @@ pub(crate) struct Flags {
     /// Its private key, PEM.
     #[arg(long, value_name = "FILE")]
     tls_private_key_file: PathBuf,
-    /// The oldest version of TLS that clients may use.
-    #[arg(long, default_value = "VersionTLS12", value_parser = ["VersionTLS12", "VersionTLS13"], value_name = "VERSION")]
-    tls_min_version: String,
-    /// The cipher suites that clients of TLS 1.2 may use [default: all that are safe].
-    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
-    tls_cipher_suites: Vec<String>,
+    #[command(flatten)]
+    tls: TlsFlags,
     /// The authority of client certificates, PEM.
     #[arg(long, value_name = "FILE")]
     client_ca_file: PathBuf,
@@ -241,8 +238,8 @@ impl Flags {
         }
         let mut files = TlsFiles::new(&self.tls_cert_file, &self.tls_private_key_file, &self.client_ca_file);
         files.proxies_ca.clone_from(&self.requestheader_client_ca_file);
-        files.only_newest = self.tls_min_version == "VersionTLS13";
-        files.cipher_suites.clone_from(&self.tls_cipher_suites);
+        let limits = self.tls.limits();
+        (files.only_newest, files.cipher_suites) = (limits.only_newest, limits.cipher_suites);
         let tls = files.follow(&mut config)?;
         Ok((config, tls))
     }

@@ -7,7 +7,7 @@ use clap::{ArgAction, Parser};
 use examples::accounts::Accounts;
 use examples::serving_flags::ServingFlags;
 use examples::{Failure, client, stock_flags};
-use kube::config::{AuthInfo, Kubeconfig};
+use kube::config::AuthInfo;
 use kube_ctrl::{Config, ControllerManager};
 use tokio::runtime::Handle;
 
@@ -20,9 +20,12 @@ use super::{ignored, multiplex};
 #[derive(Parser)]
 #[command(name = "kube-controller-manager", version)]
 pub(crate) struct Flags {
-    /// The kubeconfig to reach the API server with.
+    /// The kubeconfig to reach the API server with [default: the account of the pod that this runs in].
     #[arg(long, value_name = "FILE")]
-    kubeconfig: PathBuf,
+    kubeconfig: Option<PathBuf>,
+    /// The address of the API server, instead of the kubeconfig's.
+    #[arg(long, value_name = "URL")]
+    master: Option<String>,
     #[command(flatten)]
     pub(crate) election: Election,
     /// Let each controller act as a service account of its own, which may do what its role says. Otherwise all act as the kubeconfig's user,
@@ -49,7 +52,7 @@ impl Flags {
     /// # Errors
     /// As clap has them, among them the wish for help.
     pub(crate) fn read() -> Result<Self, clap::Error> {
-        stock_flags::read(ignored::FLAGS)
+        stock_flags::read(&ignored::flags())
     }
 
     /// The log level in the subscriber's words.
@@ -59,7 +62,7 @@ impl Flags {
 
     /// Where the API server is, and who we are there.
     pub(crate) async fn cluster(&self) -> Result<kube::Config, Failure> {
-        client::config(Kubeconfig::read_from(&self.kubeconfig)?).await
+        client::find(self.kubeconfig.as_deref(), self.master.as_deref()).await
     }
 
     /// The controllers, with clients whose tasks are in `runtime`.
@@ -98,13 +101,33 @@ mod tests {
 
     fn config(line: &str) -> Result<Config, Failure> {
         let words = ["kube-controller-manager"].into_iter().chain(line.split_whitespace());
-        let matches = stock_flags::command::<Flags>(ignored::FLAGS).try_get_matches_from(words)?;
+        let matches = stock_flags::command::<Flags>(&ignored::flags()).try_get_matches_from(words)?;
         <Flags as clap::FromArgMatches>::from_arg_matches(&matches)?.settings.config()
     }
 
     #[test]
     fn kubeadm_s_manifest_is_understood() {
         assert_eq!(config(KUBEADM).unwrap().controllers, ["*", "bootstrapsigner", "tokencleaner"]);
+    }
+
+    #[test]
+    fn every_flag_of_upstream_is_honoured_or_named_as_without_effect() {
+        let command = stock_flags::command::<Flags>(&ignored::flags());
+        command.clone().debug_assert();
+        let is_known = |name: &&str| command.get_arguments().any(|arg| arg.get_long() == Some(name));
+        let missing = include_str!("upstream.txt").split_whitespace().filter(|name| !is_known(name));
+        assert_eq!(missing.collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
+    fn a_recycler_s_template_is_read_as_people_save_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let flag = format!("--pv-recycler-pod-template-filepath-nfs={}", file.path().display());
+        std::fs::write(&file, "\u{feff}---\r\napiVersion: v1\r\nkind: Pod\r\nmetadata: {namespace: a}\r\n")
+            .unwrap();
+        assert_eq!(config(&flag).unwrap().recycler_templates.nfs.unwrap().metadata.namespace.unwrap(), "a");
+        std::fs::write(&file, "kind: Job").unwrap();
+        assert!(config(&flag).unwrap_err().to_string().starts_with(file.path().to_str().unwrap()));
     }
 
     #[test]

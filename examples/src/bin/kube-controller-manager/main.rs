@@ -7,6 +7,7 @@ mod multiplex;
 mod settings;
 mod signers;
 mod thread;
+mod volumes;
 
 use std::process::ExitCode;
 use std::sync::Arc;

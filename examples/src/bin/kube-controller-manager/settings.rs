@@ -8,6 +8,8 @@ use kube_ctrl::Config;
 use kube_ctrl::horizontalpodautoscaler::AutoscalingConfig;
 use kube_ctrl::nodelifecycle::EvictionRates;
 
+use super::volumes::Volumes;
+
 #[derive(clap::Args)]
 pub(crate) struct Settings {
     /// The controllers to run; `*` is all of them, `-NAME` leaves one out.
@@ -34,12 +36,18 @@ pub(crate) struct Settings {
     /// The most endpoints in an EndpointSlice.
     #[arg(long, default_value_t = Config::default().max_endpoints_per_slice, value_name = "N")]
     max_endpoints_per_slice: usize,
+    /// The most addresses of a subset of hand-written Endpoints that get into one.
+    #[arg(long, default_value_t = Config::default().max_mirrored_endpoints, value_name = "N")]
+    mirroring_max_endpoints_per_subset: usize,
     /// How many ended pods are kept; 0 keeps all.
     #[arg(long, default_value_t = Config::default().terminated_pod_threshold, value_name = "N")]
     terminated_pod_gc_threshold: usize,
     /// How long a node may be silent.
     #[arg(long, default_value = "40s", value_parser = duration, value_name = "DURATION")]
     node_monitor_grace_period: Duration,
+    /// The same for one that has never reported.
+    #[arg(long, default_value = "1m", value_parser = duration, value_name = "DURATION")]
+    node_startup_grace_period: Duration,
     /// How often nodes are looked at.
     #[arg(long, default_value = "5s", value_parser = duration, value_name = "DURATION")]
     node_monitor_period: Duration,
@@ -58,9 +66,11 @@ pub(crate) struct Settings {
     /// Delete objects whose owners are gone.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     enable_garbage_collector: bool,
-    /// The image whose `find` empties volumes with the reclaim policy Recycle.
-    #[arg(long, default_value_t = Config::default().recycler_image, value_name = "IMAGE")]
-    pv_recycler_image: String,
+    /// After so long without a use a token in a Secret that was made by itself is invalid, and after as long again deleted.
+    #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
+    legacy_service_account_token_clean_up_period: Duration,
+    #[command(flatten)]
+    volumes: Volumes,
     #[command(flatten)]
     autoscaling: Autoscaling,
 }
@@ -117,8 +127,10 @@ impl Settings {
             node_monitor_grace: self.node_monitor_grace_period,
             node_monitor_period: self.node_monitor_period,
             autoscaling: self.autoscaling.config(),
-            recycler_image: self.pv_recycler_image.clone(),
-            ..Config::default()
+            max_mirrored_endpoints: self.mirroring_max_endpoints_per_subset,
+            node_startup_grace: self.node_startup_grace_period,
+            legacy_token_period: self.legacy_service_account_token_clean_up_period,
+            ..self.volumes.config()?
         })
     }
 

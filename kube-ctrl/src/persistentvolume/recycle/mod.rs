@@ -1,10 +1,12 @@
 //! Empties released volumes whose reclaim policy is `Recycle`, by a pod.
 
 mod plan;
+mod template;
 #[cfg(test)]
 mod tests;
 
 pub(super) use plan::source;
+pub use template::RecyclerTemplates;
 
 use super::find::phase;
 use super::volume::policy;
@@ -15,21 +17,21 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::api::Api;
 use std::sync::Arc;
+use template::Templates;
 
 /// What upstream's recycler runs in.
 pub(crate) const RECYCLER_IMAGE: &str = "registry.k8s.io/build-image/debian-base:bookworm-v1.0.4";
-/// Where the pods are, and what their names begin with.
-const NAMESPACE: &str = "default";
+/// What the names of the pods begin with.
 const PREFIX: &str = "recycler-for-";
 
-/// Makes a released folder of a node, or an NFS share, available again once the pod `recycler-for-VOLUME` in the namespace `default` has
+/// Makes a released folder of a node, or an NFS share, available again once the pod `recycler-for-VOLUME` has
 /// removed all that is in it. A pod that fails stays, for its log; whoever deletes it asks for another attempt.
 #[derive(Debug)]
 pub struct Recycler {
     informers: Arc<Informers>,
     volumes: Informer<PersistentVolume>,
     pods: Informer<Pod>,
-    image: String,
+    templates: Templates,
 }
 
 /// A volume, and how far its emptying is.
@@ -46,9 +48,10 @@ pub struct RecycleView {
 impl Recycler {
     /// A controller over shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
-        let (pods, image) = (informers.get::<Pod>(), config.recycler_image.clone());
+        let templates = Templates::new(&config.recycler_templates, &config.recycler_image);
+        let pods = informers.get::<Pod>();
         pods.index(BY_CLAIM, storage::claim_words);
-        Self { informers: informers.clone(), volumes: informers.get(), pods, image }
+        Self { informers: informers.clone(), volumes: informers.get(), pods, templates }
     }
 
     /// Those who may still have the volume mounted. A new claim of the same name that is on another volume has users of its own.
@@ -79,8 +82,11 @@ impl Reconcile for Recycler {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<PersistentVolume>();
-        wiring.watch::<Pod>(|change| {
-            let pod = change.latest().filter(|pod| pod.metadata.namespace.as_deref() == Some(NAMESPACE));
+        let namespaces = self.templates.namespaces();
+        wiring.watch::<Pod>(move |change| {
+            let pod = change
+                .latest()
+                .filter(|pod| pod.metadata.namespace.as_ref().is_some_and(|it| namespaces.contains(it)));
             let volume = pod.and_then(|pod| pod.metadata.name.as_deref()?.strip_prefix(PREFIX));
             volume.map(Key::cluster).into_iter().collect()
         });
@@ -89,13 +95,16 @@ impl Reconcile for Recycler {
     /// Asks the API: a cache that is behind would have a volume emptied that is somebody's again.
     async fn observe(&self, key: &Key) -> Result<Option<RecycleView>> {
         let name = format!("{PREFIX}{}", key.name);
-        let may_be_due = self.volumes.get(key).is_some_and(|volume| is_due(&volume));
-        if !may_be_due && self.pods.get(&Key::new(NAMESPACE, &name)).is_none() {
+        let mut namespaces = self.templates.namespaces().into_iter();
+        let known = namespaces.find(|namespace| self.pods.get(&Key::new(namespace, &name)).is_some());
+        if known.is_none() && !self.volumes.get(key).is_some_and(|volume| is_due(&volume)) {
             return Ok(None);
         }
         let client = self.informers.client();
-        let pod = Api::<Pod>::namespaced(client.clone(), NAMESPACE).get_opt(&name).await?;
-        let volume = Api::<PersistentVolume>::all(client).get_opt(&key.name).await?.filter(is_due);
+        let volume = Api::<PersistentVolume>::all(client.clone()).get_opt(&key.name).await?.filter(is_due);
+        let wanted = volume.as_ref().and_then(|volume| self.templates.of(volume).metadata.namespace.clone());
+        let Some(namespace) = wanted.or(known) else { return Ok(None) };
+        let pod = Api::<Pod>::namespaced(client, &namespace).get_opt(&name).await?;
         let users = match &volume {
             Some(volume) => self.users(volume).await?,
             None => Vec::new(),
@@ -104,6 +113,6 @@ impl Reconcile for Recycler {
     }
 
     fn plan(&self, view: &RecycleView, _: Timestamp) -> Plan {
-        plan::plan(view, &self.image)
+        plan::plan(view, &self.templates)
     }
 }

@@ -1,21 +1,19 @@
 //! The next step of a volume that is to be emptied.
 
-use super::{NAMESPACE, PREFIX, RecycleView};
+use super::template::Templates;
+use super::{PREFIX, RecycleView};
 use crate::persistentvolume::bind::{set_status, unbind};
 use crate::persistentvolume::find::phase;
 use crate::pods;
-use crate::runner::{Action, Delete, Note, Plan, Target};
+use crate::runner::{Action, Delete, Key, Note, Plan, Target};
 use crate::storage::{annotation, claim_of};
-use k8s_openapi::api::core::v1::{
-    Affinity, Container, NodeAffinity, PersistentVolume, Pod, PodSpec, Volume, VolumeMount,
-};
+use k8s_openapi::api::core::v1::{PersistentVolume, Pod, Volume};
 use kube::api::ObjectMeta;
 use serde_json::json;
 use std::time::Duration;
 
 /// On a pod: the uid of the claim whose files it removes.
 const AFTER: &str = "pv.kubernetes.io/recycled-claim";
-const FOLDER: &str = "/scrub";
 /// When a volume that is in use is looked at again.
 const PAUSE: Duration = Duration::from_secs(15);
 
@@ -23,16 +21,16 @@ const PAUSE: Duration = Duration::from_secs(15);
 pub(in crate::persistentvolume) fn source(volume: &PersistentVolume) -> Option<Volume> {
     let spec = volume.spec.as_ref().filter(|spec| spec.host_path.is_some() || spec.nfs.is_some())?;
     let (host_path, nfs) = (spec.host_path.clone(), spec.nfs.clone());
-    Some(Volume { name: "vol".into(), host_path, nfs, ..Volume::default() })
+    Some(Volume { host_path, nfs, ..Volume::default() })
 }
 
-pub(super) fn plan(view: &RecycleView, image: &str) -> Plan {
+pub(super) fn plan(view: &RecycleView, templates: &Templates) -> Plan {
     let delete = |pod: &Pod| Action::from(Delete::of(Target::of(pod)));
     let Some(volume) = view.volume.as_deref() else {
         let left = view.pod.iter().filter(|pod| annotation(&pod.metadata, AFTER).is_some());
         return Plan::of(left.filter(|pod| !pods::is_terminating(pod)).map(delete).collect());
     };
-    let wanted = recycler(volume, image);
+    let wanted = recycler(volume, templates.of(volume));
     match &view.pod {
         None if view.users.is_empty() => Plan::of(vec![Action::Ensure(wanted.into())]),
         None => {
@@ -53,9 +51,7 @@ fn outcome(volume: &PersistentVolume, pod: &Pod) -> Vec<Action> {
             unbind(volume).into_iter().chain([done.into()]).collect()
         }
         "Failed" if phase(volume) != "Failed" => {
-            let name = pod.metadata.name.as_deref().unwrap_or_default();
-            let message =
-                format!("Recycle failed: the pod {NAMESPACE}/{name} failed; delete it to try again");
+            let message = format!("Recycle failed: the pod {} failed; delete it to try again", Key::of(pod));
             let status = set_status(volume, json!({"phase": "Failed", "message": message}));
             vec![status, Note::warning(volume, "VolumeFailedRecycle", message).into()]
         }
@@ -67,50 +63,38 @@ fn outcome(volume: &PersistentVolume, pod: &Pod) -> Vec<Action> {
 fn is_same(pod: &Pod, wanted: &Pod) -> bool {
     let work = |pod: &Pod| {
         let spec = pod.spec.as_ref()?;
-        let (container, volume) = (spec.containers.first()?, spec.volumes.as_ref()?.first()?);
-        let mount = container.volume_mounts.as_ref()?.first()?;
+        let volume = spec.volumes.as_ref()?.first()?;
+        let (container, mount) = spec.containers.iter().find_map(|container| {
+            Some((container, container.volume_mounts.iter().flatten().find(|it| it.name == volume.name)?))
+        })?;
         let place = (volume.host_path.as_ref().map(|folder| &folder.path), &volume.nfs, &volume.name, mount);
         Some(json!([annotation(&pod.metadata, AFTER), container.command, container.args, place]))
     };
     work(pod) == work(wanted)
 }
 
-fn recycler(volume: &PersistentVolume, image: &str) -> Pod {
-    let mount = VolumeMount { name: "vol".into(), mount_path: FOLDER.into(), ..VolumeMount::default() };
-    let container = Container {
-        name: "pv-recycler".into(),
-        image: Some(image.into()),
-        command: Some(["find", FOLDER, "-mindepth", "1", "-delete"].map(String::from).into()),
-        volume_mounts: Some(vec![mount]),
-        ..Container::default()
-    };
-    let spec = PodSpec {
-        containers: vec![container],
-        volumes: source(volume).map(|source| vec![source]),
-        affinity: affinity(volume),
-        restart_policy: Some("Never".into()),
-        automount_service_account_token: Some(false),
-        ..PodSpec::default()
-    };
-    Pod { metadata: named(volume), spec: Some(spec), status: None }
+fn recycler(volume: &PersistentVolume, template: &Pod) -> Pod {
+    let mut spec = template.spec.clone().unwrap_or_default();
+    if let Some((first, source)) = spec.volumes.iter_mut().flatten().next().zip(source(volume)) {
+        *first = Volume { name: first.name.clone(), ..source };
+    }
+    // A folder is emptied on the node that has it.
+    if let Some(nodes) = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()) {
+        let affinity = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
+        affinity.required_during_scheduling_ignored_during_execution.clone_from(&nodes.required);
+    }
+    Pod { metadata: named(volume, &template.metadata), spec: Some(spec), status: None }
 }
 
-/// A folder is emptied on the node that has it.
-fn affinity(volume: &PersistentVolume) -> Option<Affinity> {
-    let required = volume.spec.as_ref()?.node_affinity.as_ref()?.required.clone();
-    let nodes = NodeAffinity {
-        required_during_scheduling_ignored_during_execution: required,
-        ..NodeAffinity::default()
-    };
-    Some(Affinity { node_affinity: Some(nodes), ..Affinity::default() })
-}
-
-fn named(volume: &PersistentVolume) -> ObjectMeta {
+fn named(volume: &PersistentVolume, template: &ObjectMeta) -> ObjectMeta {
     let claim = claim_of(volume).and_then(|claim| claim.uid.clone()).unwrap_or_default();
+    let mut annotations = template.annotations.clone().unwrap_or_default();
+    annotations.insert(AFTER.to_owned(), claim);
     ObjectMeta {
         name: volume.metadata.name.as_ref().map(|name| format!("{PREFIX}{name}")),
-        namespace: Some(NAMESPACE.into()),
-        annotations: Some([(AFTER.to_owned(), claim)].into()),
+        namespace: template.namespace.clone(),
+        labels: template.labels.clone(),
+        annotations: Some(annotations),
         ..ObjectMeta::default()
     }
 }

@@ -11,7 +11,8 @@ fn volume(phase: &str, claim: &str) -> Option<Arc<PersistentVolume>> {
 
 fn steps(volume: Option<Arc<PersistentVolume>>, pod: Option<Pod>, users: &[&str]) -> Vec<Action> {
     let users = users.iter().map(ToString::to_string).collect();
-    plan::plan(&RecycleView { volume, pod, users }, "image").actions
+    plan::plan(&RecycleView { volume, pod, users }, &Templates::new(&RecyclerTemplates::default(), "image"))
+        .actions
 }
 
 /// The pod that is made after a claim, in a phase.
@@ -61,4 +62,25 @@ fn a_volume_is_free_when_its_own_pod_has_emptied_it() {
 #[test]
 fn what_a_pod_still_uses_is_not_emptied() {
     assert_eq!(words(steps(volume("Released", "a"), None, &["ns/user"])), "VolumeFailedRecycle");
+}
+
+#[test]
+fn a_template_gets_the_volume_and_the_name() {
+    let template = |volume: &str| {
+        let container = json!({"name": "wipe", "volumeMounts": [{"name": "disk", "mountPath": "/d"}]});
+        let metadata = json!({"generateName": "wipe-", "namespace": "storage", "labels": {"a": "b"}});
+        let spec = json!({"containers": [container], "volumes": [{"name": volume, "emptyDir": {}}]});
+        let host_path = serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap();
+        RecyclerTemplates { host_path, nfs: None }
+    };
+    assert!(template("disk").validate().is_ok() && template("other").validate().is_err());
+    let view = RecycleView { volume: volume("Released", "a"), pod: None, users: Vec::new() };
+    let made = plan::plan(&view, &Templates::new(&template("disk"), "image")).actions;
+    let [Action::Ensure(made)] = &made[..] else { panic!("{made:?}") };
+    let made = json!(made.get::<Pod>().unwrap());
+    let metadata = json!({"name": "recycler-for-v", "namespace": "storage", "labels": {"a": "b"},
+        "annotations": {"pv.kubernetes.io/recycled-claim": "a"}});
+    assert_eq!(made["metadata"], metadata);
+    assert_eq!(made["spec"]["volumes"], json!([{"name": "disk", "hostPath": {"path": "/data"}}]));
+    assert_eq!(made["spec"]["restartPolicy"], "Never");
 }

@@ -1,9 +1,9 @@
-//! Flags of upstream that have no effect here, so that its manifests work unchanged.
+//! Flags that upstream's scheduler and controller manager share and that have no effect here.
 
 use crate::stock_flags::Ignored;
 
 /// Each with the reason.
-pub(super) const FLAGS: &[Ignored] = &[
+pub const IGNORED: &[Ignored] = &[
     ("allow-metric-labels", METRICS),
     ("allow-metric-labels-manifest", METRICS),
     ("authentication-skip-lookup", AUTH),
@@ -31,14 +31,12 @@ pub(super) const FLAGS: &[Ignored] = &[
     ("requestheader-uid-headers", PROXY),
     ("requestheader-username-headers", PROXY),
     ("show-hidden-metrics-for-version", METRICS),
-    ("tls-cipher-suites", SERVING),
-    ("tls-min-version", SERVING),
-    ("tls-sni-cert-key", SERVING),
+    ("tls-sni-cert-key", "there is one certificate for all names"),
 ];
 
 const AUTH: &str = "every caller is looked up, but for /healthz, /livez and /readyz";
 const METRICS: &str = "there is one set of metrics";
 const PROFILING: &str = "there is no profiler over HTTP";
 const PROXY: &str = "nobody is believed to speak for others";
-const SERVING: &str = "TLS is 1.2 and 1.3 with rustls' ciphers";
+const SERVING: &str = "one process has the port, and clients choose between HTTP/1.1 and HTTP/2";
 const VERSION: &str = "there is one version";
