@@ -1,6 +1,9 @@
 //! The client on clusters of several members, with certificates, and on an etcd whose reports of progress are wrong.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU8;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -24,9 +27,12 @@ async fn in_time<T>(future: impl Future<Output = T>) -> T {
 
 /// Servers over one store, each with what stops it.
 async fn members(store: &Arc<MemoryStore>, count: usize) -> Vec<(String, CancellationToken)> {
+    static NEXT: AtomicU8 = AtomicU8::new(1);
     let mut members = Vec::new();
     for _ in 0..count {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        // An address that others do not use, so that the port of one that has ended stays free.
+        let listener =
+            TcpListener::bind((Ipv4Addr::new(127, 0, 7, NEXT.fetch_add(1, Relaxed)), 0)).await.unwrap();
         let (url, stop) = (format!("http://{}", listener.local_addr().unwrap()), CancellationToken::new());
         tokio::spawn(EtcdServer::new(store.clone(), Member::default()).serve(listener, stop.clone()));
         members.push((url, stop));

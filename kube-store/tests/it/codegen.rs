@@ -9,8 +9,8 @@ use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescri
 /// Compiles a proto file without protoc and returns the Rust source for it.
 fn generate(proto_file: &str, package: &str) -> String {
     let out = tempfile::tempdir().unwrap();
-    let proto = Path::new(env!("CARGO_MANIFEST_DIR")).join("proto");
-    let descriptors = protox::compile([proto.join(proto_file)], [&proto]).unwrap();
+    let proto = Path::new("proto");
+    let descriptors = protox::compile([proto.join(proto_file)], [proto]).unwrap();
     tonic_prost_build::configure()
         .out_dir(out.path())
         .build_transport(false)
@@ -26,11 +26,11 @@ fn check(proto_file: &str, package: &str, folder: &str) {
 }
 
 fn check_file(fresh: &str, file: &str) {
-    let checked_in = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+    let checked_in = Path::new(file);
     if std::env::var_os("UPDATE_GENERATED").is_some() {
-        std::fs::write(&checked_in, fresh).unwrap();
+        std::fs::write(checked_in, fresh).unwrap();
     }
-    let committed = std::fs::read_to_string(&checked_in).unwrap();
+    let committed = std::fs::read_to_string(checked_in).unwrap();
     assert!(fresh == committed, "{file} is stale: run this test with UPDATE_GENERATED=1");
 }
 
@@ -92,9 +92,9 @@ fn add(messages: &mut BTreeMap<String, String>, message: &MessageDescriptor) {
 /// What the gateway has to know of the methods and their messages.
 fn tables() -> String {
     let (mut methods, mut messages, mut all) = (String::new(), BTreeMap::new(), Vec::new());
-    let proto = Path::new(env!("CARGO_MANIFEST_DIR")).join("proto");
+    let proto = Path::new("proto");
     let files = ["etcd-v3.proto", "v3lock.proto", "v3election.proto"].map(|file| proto.join(file));
-    let pool = DescriptorPool::from_file_descriptor_set(protox::compile(files, [&proto]).unwrap()).unwrap();
+    let pool = DescriptorPool::from_file_descriptor_set(protox::compile(files, [proto]).unwrap()).unwrap();
     for method in pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()) {
         let service = method.parent_service();
         let name = format!("{}_{}", shout(service.name()), shout(method.name()));
