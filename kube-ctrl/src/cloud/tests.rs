@@ -153,6 +153,8 @@ fn a_service_tells_how_its_load_balancer_is() {
     assert_eq!(told(ready(Ok(answer))).0, [json!(status), json!("Ensured load balancer")]);
     let failure = "Error syncing load balancer: failed to ensure load balancer: no money";
     assert_eq!(told(ready(Err(CloudError::Failed("no money".into())))), (vec![json!(failure)], Some(retry)));
+    let failure = json!("Error updating load balancer with new hosts: no money");
+    assert_eq!(told(asked(Err(CloudError::Failed("no money".into())), true)), (vec![failure], Some(retry)));
     assert_eq!(told(ready(Err(CloudError::Elsewhere))), (vec![], None));
     let removed = service::View::Removed { service: service.clone(), answer: Ok(()), retry };
     let [deleting, deleted] = ["Deleting", "Deleted"].map(|word| json!(format!("{word} load balancer")));

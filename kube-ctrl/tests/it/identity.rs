@@ -81,7 +81,9 @@ async fn an_approved_request_is_signed_and_forgotten() {
     };
     let shutdown = CancellationToken::new();
     let _stop = shutdown.clone().drop_guard();
-    let manager = ControllerManager::new(cluster.client.clone(), config).signing(authority());
+    let manager = || ControllerManager::new(cluster.client.clone(), config.clone());
+    assert!(manager().signing_for("example.com/own", authority()).is_err());
+    let manager = manager().signing_for("kubernetes.io/kube-apiserver-client-kubelet", authority()).unwrap();
     tokio::spawn(manager.run(shutdown));
     let requests: Api<CertificateSigningRequest> = Api::all(cluster.client.clone());
     let signed = || async {

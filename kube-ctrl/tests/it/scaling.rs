@@ -103,6 +103,22 @@ async fn an_autoscaler_without_metrics_says_what_is_missing() {
     cluster.until("the reasons", || is_told(&cluster, &expected)).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn two_autoscalers_of_the_same_pods_leave_them_alone() {
+    let names = ["deployment-controller", "replicaset-controller", "horizontal-pod-autoscaler-controller"];
+    let cluster = Cluster::start(Server::Real, &names).await;
+    cluster.run_pods();
+    cluster.create::<Deployment>(web(1)).await;
+    let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
+    for name in ["a", "b"] {
+        let scaler =
+            json!({"metadata": {"name": name}, "spec": {"scaleTargetRef": target, "maxReplicas": 5}});
+        cluster.create::<HorizontalPodAutoscaler>(scaler).await;
+    }
+    let is_ambiguous = |event: &String| event.starts_with("AmbiguousSelector");
+    cluster.until("the reason", || async { cluster.events().await.iter().any(is_ambiguous) }).await;
+}
+
 /// Whether there are events that end with each of these.
 async fn is_told(cluster: &Cluster, expected: &[&str]) -> bool {
     let told = cluster.events().await;
