@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use crate::advertise::{Advertiser, EndpointReconciler};
@@ -18,6 +19,17 @@ use crate::request::{Query, WriteOptions};
 
 /// How often an object is looked at again that somebody else creates.
 const ATTEMPTS: usize = 3;
+
+/// The namespaces that every cluster has, which what lies in them waits for.
+#[derive(Debug, Default)]
+pub(crate) struct Namespaces(OnceCell<()>);
+
+impl Namespaces {
+    /// Makes them, or waits for whoever does.
+    pub(crate) async fn made(&self, registry: &Registry) -> Result<()> {
+        self.0.get_or_try_init(|| namespaces(registry)).await.copied()
+    }
+}
 
 /// What a start makes besides what every cluster has.
 #[derive(Debug, Clone, Copy)]
@@ -35,24 +47,24 @@ pub(crate) async fn run(
     registry: &Registry,
     wanted: Wanted,
 ) -> Result<(Option<Arc<Advertiser>>, Option<Flow>)> {
-    let advertiser = part("lease", Advertiser::start(wanted.endpoints, registry));
-    // Everything else may lie in namespaces.
-    let (advertiser, made) = tokio::join!(advertiser, part("namespaces", namespaces(registry)));
-    made?;
-    let roles = async { if wanted.has_roles { make_roles(registry).await } else { Ok(()) } };
+    let namespaces = Namespaces::default();
+    let roles = async { if wanted.has_roles { make_roles(registry, &namespaces).await } else { Ok(()) } };
     let flow = async { if wanted.has_flow { Flow::start(registry).await.map(Some) } else { Ok(None) } };
     let endpoints = async {
+        let advertiser = Advertiser::start(wanted.endpoints, registry).await;
+        namespaces.made(registry).await?;
         if let Some(advertiser) = &advertiser {
             advertiser.publish(registry).await;
         }
-        Ok(())
+        Ok(advertiser)
     };
-    let (_, flow, ..) = tokio::try_join!(
+    let ((), advertiser, flow, ..) = tokio::try_join!(
+        part("namespaces", namespaces.made(registry)),
         part("endpoints", endpoints),
         part("priority and fairness", flow),
         part("roles", roles),
-        part("services", services(registry)),
-        part("token tracking", token_tracking(registry)),
+        part("services", services(registry, &namespaces)),
+        part("token tracking", token_tracking(registry, &namespaces)),
         part("priority classes", priority_classes(registry)),
     )?;
     Ok((advertiser, flow))
@@ -99,19 +111,20 @@ async fn priority_classes(registry: &Registry) -> Result<()> {
 }
 
 /// Since when the use of tokens in Secrets is noted: without this no controller may take one for unused.
-async fn token_tracking(registry: &Registry) -> Result<()> {
+async fn token_tracking(registry: &Registry, namespaces: &Namespaces) -> Result<()> {
     if registry.config.service_account_key.is_none() {
         return Ok(());
     }
+    namespaces.made(registry).await?;
     let since = registry.config.clock.now().strftime("%Y-%m-%d").to_string();
     let metadata = json!({"name": "kube-apiserver-legacy-service-account-token-tracking"});
     ensure(registry, "configmaps", "kube-system", json!({"metadata": metadata, "data": {"since": since}}))
         .await
 }
 
-async fn services(registry: &Registry) -> Result<()> {
+async fn services(registry: &Registry, namespaces: &Namespaces) -> Result<()> {
     registry.take_stock().await?;
-    tokio::try_join!(service_range(registry), kubernetes_service(registry)).map(drop)
+    tokio::try_join!(service_range(registry), kubernetes_service(registry, namespaces)).map(drop)
 }
 
 /// The range of services as an object. What it says is a setting of the server, so that nobody has to accept it.
@@ -143,7 +156,8 @@ async fn service_range(registry: &Registry) -> Result<()> {
     registry.update(&subject, Part::Status, body, &options()?).await.map(drop)
 }
 
-async fn kubernetes_service(registry: &Registry) -> Result<()> {
+async fn kubernetes_service(registry: &Registry, namespaces: &Namespaces) -> Result<()> {
+    namespaces.made(registry).await?;
     let config = &registry.config;
     let first = registry.pool.first().ok_or_else(|| Error::bad_request("service_cidr is too small"))?;
     let labels = json!({"component": "apiserver", "provider": "kubernetes"});

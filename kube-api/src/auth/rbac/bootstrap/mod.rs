@@ -8,8 +8,9 @@ use std::collections::HashMap;
 use futures::{StreamExt, stream};
 use serde_json::Value;
 
-use super::{GROUP, KINDS, PolicyRule};
+use super::{GROUP, KINDS};
 use crate::auth::User;
+use crate::bootstrap::Namespaces;
 use crate::decode::Decoded;
 use crate::error::{Error, Result};
 use crate::kinds::Part;
@@ -19,20 +20,14 @@ use crate::request::DeleteOptions;
 
 use merge::{Change, change};
 use table::Default;
+pub(crate) use table::role_rules;
 
 /// How many objects are written at once: a store that syncs each of them alone would make a start slow.
 const AT_ONCE: usize = 64;
 
-/// The rules of one of these cluster roles.
-pub(crate) fn role_rules(name: &str) -> Vec<PolicyRule> {
-    let role = table::defaults().into_iter().find(|made| made.plural == "clusterroles" && made.name == name);
-    let rules = role.map(|role| serde_json::from_value(role.object["rules"].clone()));
-    rules.and_then(Result::ok).unwrap_or_default()
-}
-
 /// Creates what is missing and completes what has lost something, unless it is annotated to be left alone. What cannot be written is
 /// named, and keeps nothing else from it.
-pub(crate) async fn reconcile(registry: &Registry) -> Result<()> {
+pub(crate) async fn reconcile(registry: &Registry, namespaces: &Namespaces) -> Result<()> {
     let mut stored = HashMap::new();
     for kind in KINDS {
         for object in registry.at_hand(*kind).await? {
@@ -55,7 +50,7 @@ pub(crate) async fn reconcile(registry: &Registry) -> Result<()> {
     });
     let write = async |(made, change): (Default, Change)| {
         let (plural, name) = (made.plural, made.name.clone());
-        match write(registry, made, change).await {
+        match write(registry, namespaces, made, change).await {
             // Another server starts, too.
             Ok(()) | Err(Error::AlreadyExists(_) | Error::Conflict { .. }) => {}
             Err(error) => tracing::error!(plural, name, %error, "a role of the cluster could not be written"),
@@ -65,7 +60,10 @@ pub(crate) async fn reconcile(registry: &Registry) -> Result<()> {
     Ok(())
 }
 
-async fn write(registry: &Registry, made: Default, change: Change) -> Result<()> {
+async fn write(registry: &Registry, namespaces: &Namespaces, made: Default, change: Change) -> Result<()> {
+    if !made.namespace.is_empty() {
+        namespaces.made(registry).await?;
+    }
     let kind = registry.kind(GROUP, "v1", made.plural)?.clone();
     let user = User::server();
     let subject = Subject::new(&kind, &made.namespace, &made.name, user);

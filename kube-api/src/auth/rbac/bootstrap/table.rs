@@ -41,6 +41,13 @@ pub(super) fn defaults() -> Vec<Default> {
     defaults
 }
 
+/// The rules of a cluster role that is no sum of others.
+pub(crate) fn role_rules(name: &str) -> Vec<PolicyRule> {
+    let lines = TABLE.lines().filter(|line| !line.starts_with('#'));
+    let below = lines.skip_while(|line| line.split(' ').next() != Some(name)).skip(1);
+    below.take_while(|line| line.starts_with(' ')).filter_map(rule).collect()
+}
+
 fn rule(line: &str) -> Option<PolicyRule> {
     let words: Vec<Vec<&str>> = line.split_whitespace().map(|word| word.split(',').collect()).collect();
     match words.as_slice() {
