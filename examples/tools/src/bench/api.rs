@@ -8,7 +8,7 @@ mod programs;
 mod starts;
 mod watches;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::Failure;
 use crate::store::compare::{self, Compared, Workload};
@@ -24,6 +24,9 @@ pub(crate) struct Options {
     /// With a peer: only this workload (objects, list, watch, step, delay or start).
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
+    /// With a peer: the store behind our server, such as `kube-store` [default: the peer's etcd].
+    #[arg(long, value_name = "PROGRAM")]
+    store: Option<PathBuf>,
     /// With a peer: pairs of runs, one of each side; one more is run first and not counted.
     #[arg(long, default_value_t = 4, value_name = "N")]
     pairs: usize,
@@ -37,7 +40,8 @@ pub(crate) struct Options {
 /// If a server can't be started, or refuses a request.
 pub(crate) async fn beside(peer_bin: &Path, options: Options) -> Result<Vec<Compared>, Failure> {
     let etcd = peer_bin.join("etcd");
-    let ours = Program::ours(std::env::current_exe()?.with_file_name(programs::NAME), etcd.clone());
+    let store = options.store.clone().unwrap_or_else(|| etcd.clone());
+    let ours = Program::ours(std::env::current_exe()?.with_file_name(programs::NAME), store);
     let programs = [ours, Program::stock(peer_bin.join(programs::NAME), etcd)];
     let load = std::thread::Builder::new().name("load".into()).spawn(move || {
         machine::pin(machine::LOAD)?;
