@@ -37,7 +37,8 @@ pub struct Config {
     pub request_timeout: Duration,
     /// Watches without `timeoutSeconds` end after a random time between this and twice this. Default: 30 min.
     pub min_watch_timeout: Duration,
-    /// Bytes of recent changes kept per kind, so that watches can start in the past. Default: 8 MiB.
+    /// Bytes of recent changes kept per kind, so that watches can start in the past; all but the last 100 go after five to ten
+    /// minutes. Default: 8 MiB.
     pub watch_ring_bytes: usize,
     /// Changes that may wait for one watcher before it is cut. Default: 8192.
     pub watch_queue: usize,

@@ -163,6 +163,7 @@ impl Shared {
                 changed = revisions.changed() => changed.map_err(Error::internal)?,
                 _ = bookmarks.tick() => {
                     is_due = true;
+                    self.state.lock().history.age(tokio::time::Instant::now());
                     source.cache.0.request_progress();
                 }
             }

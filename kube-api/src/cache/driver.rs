@@ -1,19 +1,15 @@
-//! The task that follows the store.
+//! The cache as its readers see it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
-use kube_store::{
-    EventKind, KeyValue, Revision, Store, StoreExt, WatchProgress, WatchRequest, WatchResponse, WatchStream,
-};
+use kube_store::{Revision, Store, StoreExt, WatchProgress};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::change::{Change, ChangeKind};
 use super::converted::Source;
 use super::entry::Entry;
 use super::feed::Queue;
@@ -32,9 +28,6 @@ const FRESH_WITHIN: Duration = Duration::from_secs(3);
 pub(super) const READY_WITHIN: Duration = Duration::from_secs(10);
 /// How long readers wait, in seconds, as upstream divides it.
 const WAITS: &[f64] = &[0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0];
-/// How long to wait before everything is listed again, and at most while there is something that can't be read.
-const RETRY: Duration = Duration::from_millis(100);
-const LAST_RETRY: Duration = Duration::from_secs(2);
 
 /// The watch cache of one stored resource. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -50,7 +43,7 @@ pub(super) struct Shared {
     /// The cache that the objects are made of, if that is not the store.
     pub(super) source: Option<Source>,
     pub(super) state: Mutex<State>,
-    progress: Mutex<Option<WatchProgress>>,
+    pub(super) progress: Mutex<Option<WatchProgress>>,
     /// 0 until the first list is there.
     pub(super) revision: watch::Sender<Revision>,
     /// Why the last attempt to go on failed, if waiting does not help.
@@ -245,95 +238,5 @@ impl Shared {
     /// Tells those who wait how far it is.
     pub(super) fn announce(&self, revision: Revision) {
         self.revision.send_if_modified(|r| std::mem::replace(r, revision.max(*r)) < revision);
-    }
-
-    async fn follow(&self) {
-        let mut pause = RETRY;
-        loop {
-            let followed = self.follow_once().await;
-            self.state.lock().lose();
-            let is_unreadable = matches!(followed, Err(Error::Unreadable(_)));
-            if let Err(error) = followed {
-                tracing::warn!(kind = %self.kind.kind, %error, "the watch cache lost the store and lists again");
-                if is_unreadable {
-                    self.trouble.send_replace(Some(error));
-                }
-            }
-            pause = if is_unreadable { (pause * 2).min(LAST_RETRY) } else { RETRY };
-            tokio::time::sleep(pause).await;
-        }
-    }
-
-    async fn follow_once(&self) -> Result<()> {
-        let request = || WatchRequest::prefix(self.prefix.clone()).with_progress();
-        // Both at once, since a start waits for many of them: what the list has already is skipped in the watch.
-        let (list, watch) = (self.store.list(self.prefix.clone()), self.store.watch(request()));
-        let (range, mut stream) = tokio::try_join!(list, watch)?;
-        if range.revision < stream.revision() {
-            stream = self.store.watch(request().from_revision(range.revision + 1)).await?;
-        }
-        let entries: Vec<Arc<Entry>> =
-            range.kvs.into_iter().filter_map(|kv| self.entry(kv)).map(Arc::new).collect();
-        // The revision of an empty store is 0 in some stores; the readers' "ready" is 1.
-        let revision = range.revision.max(1);
-        self.state.lock().reset(revision, entries);
-        *self.progress.lock() = Some(stream.progress());
-        self.revision.send_replace(revision);
-        self.read(stream, range.revision).await
-    }
-
-    async fn read(&self, mut stream: WatchStream, listed: Revision) -> Result<()> {
-        let mut bookmarks = tokio::time::interval(self.bookmark_interval);
-        let progress = stream.progress();
-        let mut due = false;
-        loop {
-            tokio::select! {
-                response = stream.next() => match response {
-                    Some(response) => {
-                        let response = response?;
-                        if response.revision > listed || response.events.is_empty() {
-                            self.take(response, &mut due);
-                        }
-                    }
-                    None => return Ok(()),
-                },
-                _ = bookmarks.tick() => {
-                    due = true;
-                    progress.request();
-                }
-            }
-        }
-    }
-
-    fn take(&self, response: WatchResponse, due: &mut bool) {
-        let mut state = self.state.lock();
-        for event in response.events {
-            let previous = state.get(&event.kv.key).cloned();
-            let kind = match (event.kind, &previous) {
-                (EventKind::Delete, _) => ChangeKind::Deleted,
-                (EventKind::Put, None) => ChangeKind::Added,
-                (EventKind::Put, Some(_)) => ChangeKind::Modified,
-            };
-            let entry = match (kind, &previous) {
-                (ChangeKind::Deleted, None) => None,
-                (ChangeKind::Deleted, Some(last)) => Some(last.redated(response.revision)),
-                _ => self.entry(KeyValue { mod_revision: response.revision, ..event.kv }),
-            };
-            if let Some(entry) = entry.map(Arc::new) {
-                state.apply(Change { revision: response.revision, kind, entry, previous }, self.ring_bytes);
-            }
-        }
-        state.progress(response.revision);
-        if std::mem::take(due) {
-            state.bookmark();
-        }
-        let revision = state.revision;
-        drop(state);
-        self.announce(revision);
-    }
-
-    fn entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Entry> {
-        let entry = Entry::new(&self.kind, key.clone(), value, mod_revision);
-        entry.inspect_err(|error| tracing::error!(?key, %error, "a stored object cannot be read")).ok()
     }
 }

@@ -1,7 +1,7 @@
 //! The watch cache of one stored resource, shared by all versions that it is served in.
 //!
-//! A task follows the store; objects are kept in the order of their keys as their stored bytes, with a small index;
-//! recent changes are kept in a ring with a budget in bytes, so that a watch can start in the past. Watchers who want the same share
+//! A task follows the store, and after a lost connection goes on where it was; objects are kept in the order of their keys as their stored bytes, with a small index;
+//! changes of the last five to ten minutes are kept within a budget in bytes, so that a watch can start in the past. Watchers who want the same share
 //! one queue ([`audience`]). A watcher that does not read is cut when its queue is full; it is never waited for.
 //!
 //! Objects are kept in the version that they are stored in. Whoever wants another one has them rewritten, once for all who do; where only a
@@ -16,6 +16,8 @@ mod driver;
 mod entry;
 mod feed;
 mod filter;
+mod follow;
+mod history;
 mod own;
 mod pick;
 mod reader;

@@ -1,4 +1,4 @@
-//! The pure part: objects, ring, watchers.
+//! The pure part: objects, history, watchers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use kube_store::Revision;
+use kube_store::{KeyValue, Revision};
 
 use super::ahead::Ahead;
 use super::audience::Audience;
@@ -15,6 +15,7 @@ use super::counts::Counts;
 use super::entry::Entry;
 use super::feed::Queue;
 use super::filter::Filter;
+use super::history::History;
 use super::watcher::{Delivery, Watcher};
 use crate::dated::Dated;
 use crate::error::{Error, Result};
@@ -50,10 +51,7 @@ pub(crate) struct State {
     objects: BTreeMap<Bytes, Arc<Entry>>,
     /// What clients read of all objects together.
     bytes: usize,
-    ring: VecDeque<Change>,
-    ring_bytes: usize,
-    /// Changes up to this one are forgotten.
-    forgotten: Revision,
+    pub(super) history: History,
     audience: Audience,
     /// How many of them wanted the last change.
     crowd: Arc<AtomicUsize>,
@@ -84,18 +82,27 @@ impl State {
     pub(super) fn reset(&mut self, revision: Revision, entries: impl IntoIterator<Item = Arc<Entry>>) {
         self.objects = entries.into_iter().map(|e| (e.key.clone(), e)).collect();
         self.bytes = self.objects.values().map(|entry| entry.length()).sum();
-        self.ring.clear();
-        self.ring_bytes = 0;
         self.cut();
         self.counts.lists += 1;
-        (self.revision, self.forgotten) = (revision, revision);
+        (self.revision, self.history) = (revision, History::after(revision));
         self.ahead.reached(revision);
+        self.follow();
+    }
+
+    /// Nothing tells what changes from now on: what is here may get as old as it likes. Says whether something did.
+    pub(super) fn lose(&mut self) -> bool {
+        std::mem::take(&mut self.is_followed)
+    }
+
+    /// A watch tells what changes from now on.
+    pub(super) fn follow(&mut self) {
         self.is_followed = true;
     }
 
-    /// Nothing tells what changes until it begins anew: what is here may get as old as it likes.
-    pub(super) fn lose(&mut self) {
-        self.is_followed = false;
+    /// Whether these versions of these objects are all that is here.
+    pub(super) fn has_just(&self, objects: &[KeyValue]) -> bool {
+        let here = self.objects.iter().map(|(key, entry)| (key, entry.revision()));
+        here.eq(objects.iter().map(|object| (&object.key, object.mod_revision)))
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Arc<Entry>> {
@@ -164,19 +171,13 @@ impl State {
         let reach = self.audience.tell(&change);
         self.counts.cut += reach.cut as u64;
         self.crowd.store(reach.told, Ordering::Relaxed);
-        self.ring_bytes += change.entry.size();
-        self.ring.push_back(change);
-        while self.ring_bytes > budget && self.ring.len() > 1 {
-            let Some(old) = self.ring.pop_front() else { break };
-            self.ring_bytes = self.ring_bytes.saturating_sub(old.entry.size());
-            self.forgotten = old.revision;
-        }
+        self.history.push(change, budget);
     }
 
     /// How much there is.
     pub(super) fn sizes(&self) -> Sizes {
         let (objects, watchers) = (self.objects.len(), self.audience.watchers());
-        let (bytes, history, revision, counts) = (self.bytes, self.ring_bytes, self.revision, self.counts);
+        let (bytes, history, revision, counts) = (self.bytes, self.history.bytes, self.revision, self.counts);
         Sizes { objects, bytes, history, watchers, revision, counts }
     }
 
@@ -230,12 +231,8 @@ impl State {
                 (added.map(Delivery::Change).collect(), self.revision)
             }
             Start::Now => (VecDeque::new(), self.revision),
-            Start::After(revision) if revision < self.forgotten => {
-                let (asked, oldest) = (revision, self.forgotten);
-                return Err(Error::Expired(format!("too old resource version: {asked} ({oldest})")));
-            }
             Start::After(revision) => {
-                let missed = self.ring.iter().filter(|c| c.revision > revision);
+                let missed = self.history.since(revision)?;
                 let missed = missed.filter_map(|c| Some(Delivery::Change(c.told(filter.view(c)?))));
                 (missed.collect(), revision.max(self.revision))
             }

@@ -136,3 +136,31 @@ fn watchers_of_one_value_see_objects_come_and_go() {
     drop(watchers);
     assert_eq!((state.sizes().watchers, state.queued()), (0, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_crowd_rests_and_longer_while_changes_keep_coming() {
+    async fn rest<const N: usize>(changes: i64) -> u128 {
+        let (mut state, watchers) = watched([""; N]);
+        (0..changes).for_each(|number| place(&mut state, "a", 2 + number));
+        let begun = tokio::time::Instant::now();
+        watchers[0].rest().await;
+        begun.elapsed().as_millis()
+    }
+    assert_eq!([rest::<99>(5).await, rest::<500>(1).await, rest::<500>(5).await], [0, 10, 40]);
+}
+
+#[test]
+fn old_changes_are_forgotten_but_for_the_last_ones() {
+    let ((mut state, []), begun) = (watched([]), tokio::time::Instant::now());
+    let mut kept = |revisions: std::ops::Range<i64>, minutes: u64| {
+        revisions.for_each(|revision| place(&mut state, "a", revision));
+        state.history.age(begun + Duration::from_mins(minutes));
+        (1..)
+            .find_map(|revision| Some((revision, state.history.since(revision).ok()?.count())))
+            .expect("some")
+    };
+    assert_eq!(kept(2..201, 0), (1, 199));
+    assert_eq!(kept(201..501, 4), (1, 499));
+    assert_eq!(kept(0..0, 5), (200, 300));
+    assert_eq!(kept(0..0, 10), (400, 100));
+}

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use kube_store::{
-    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Op, OpResult, RangeRequest, RangeResponse,
-    Result, Revision, Store, StoreExt, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchResponse,
-    WatchStream,
+    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Op, OpResult, RangeContent, RangeRequest,
+    RangeResponse, Result, Revision, Store, StoreExt, StoreStatus, TxnRequest, TxnResponse, WatchRequest,
+    WatchResponse, WatchStream,
 };
 
 use super::Encryption;
@@ -118,6 +118,9 @@ impl EncryptedStore {
 #[async_trait]
 impl Store for EncryptedStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
+        if request.content != RangeContent::KeysAndValues {
+            return self.inner.range(request).await;
+        }
         let is_one = matches!(request.range, KeyRange::Key(_));
         let mut response = self.inner.range(request).await?;
         match response.kvs.as_mut_slice() {

@@ -75,3 +75,12 @@ fn what_makes_no_sense_is_skipped() {
     objects.take(MAPS[0], Step::All(vec![entry("3"), entry("4")]));
     assert_eq!(numbers(&objects), [3, 4]);
 }
+
+#[test]
+fn what_was_given_up_is_decoded_again() {
+    let mut objects = Objects::new(MAPS);
+    objects.take(MAPS[0], Step::All(vec![entry("a")]));
+    let before = names(&objects);
+    objects.shrink();
+    assert_eq!((before, names(&objects)), (vec!["a".to_owned()], vec!["a".to_owned()]));
+}
