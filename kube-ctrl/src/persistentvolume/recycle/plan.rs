@@ -48,7 +48,8 @@ fn outcome(volume: &PersistentVolume, pod: &Pod) -> Vec<Action> {
     match pods::phase(pod) {
         "Succeeded" => {
             let done = Note::normal(volume, "VolumeRecycled", "Volume recycled");
-            unbind(volume).into_iter().chain([done.into()]).collect()
+            // First, since the binder may be faster with the phase, which ends this plan.
+            [done.into()].into_iter().chain(unbind(volume)).collect()
         }
         "Failed" if phase(volume) != "Failed" => {
             let message = format!("Recycle failed: the pod {} failed; delete it to try again", Key::of(pod));

@@ -46,7 +46,7 @@ fn a_volume_is_free_when_its_own_pod_has_emptied_it() {
         ("Bound", None, ""),
         ("Released", None, "start"),
         ("Released", pod("a", "Running"), ""),
-        ("Released", pod("a", "Succeeded"), "free Available VolumeRecycled"),
+        ("Released", pod("a", "Succeeded"), "VolumeRecycled free Available"),
         ("Released", pod("a", "Failed"), "Failed VolumeFailedRecycle"),
         ("Failed", pod("a", "Failed"), ""),
         ("Failed", None, "start"),
