@@ -12,7 +12,7 @@ pub struct TlsFlags {
     #[arg(long, default_value = "VersionTLS12", value_parser = VERSIONS, value_name = "VERSION")]
     tls_min_version: String,
     /// The cipher suites that clients of TLS 1.2 may use [default: all that are safe].
-    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    #[arg(long, value_delimiter = ',', value_parser = suite, value_name = "NAMES")]
     tls_cipher_suites: Vec<String>,
 }
 
@@ -23,5 +23,13 @@ impl TlsFlags {
         limits.only_newest = self.tls_min_version == "VersionTLS13";
         limits.cipher_suites.clone_from(&self.tls_cipher_suites);
         limits
+    }
+}
+
+/// Upstream's lists name suites that are not spoken here, too.
+fn suite(name: &str) -> Result<String, String> {
+    match name.starts_with("TLS_") {
+        true => Ok(name.to_owned()),
+        false => Err(format!("Cipher suite {name} not supported or doesn't exist")),
     }
 }
