@@ -59,6 +59,8 @@
 //! - Where a hundred or more watchers want the same changes, those that follow each other closely are sent together, so that
 //!   writers keep their share of the processors: 20 µs later for each watcher that a thread has to serve, and four times that while changes
 //!   keep coming, 800 ms at most.
+//! - A watch can start from the changes of the last five to ten minutes, within [`Config::watch_ring_bytes`]. Watches outlive a lost
+//!   connection to the store, unless that has forgotten their revision meanwhile or comes back from a backup.
 //! - Servers have no Lease that names them, and tables are `meta.k8s.io/v1` alone; a `Scale` has none.
 //! - Protobuf bodies have to name their kind.
 //!
