@@ -68,8 +68,12 @@ fn is_same(pod: &Pod, wanted: &Pod) -> bool {
         let (container, mount) = spec.containers.iter().find_map(|container| {
             Some((container, container.volume_mounts.iter().flatten().find(|it| it.name == volume.name)?))
         })?;
-        let place = (volume.host_path.as_ref().map(|folder| &folder.path), &volume.nfs, &volume.name, mount);
-        Some(json!([annotation(&pod.metadata, AFTER), container.command, container.args, place]))
+        // A template may spell out what is empty, which a server leaves out.
+        let words = [&container.command, &container.args].map(|words| words.as_deref().unwrap_or_default());
+        let part = [&mount.sub_path, &mount.sub_path_expr].map(|part| part.as_deref().unwrap_or_default());
+        let place =
+            (volume.host_path.as_ref().map(|folder| &folder.path), &volume.nfs, &mount.mount_path, part);
+        Some(json!([annotation(&pod.metadata, AFTER), words, place]))
     };
     work(pod) == work(wanted)
 }

@@ -67,7 +67,7 @@ fn what_a_pod_still_uses_is_not_emptied() {
 #[test]
 fn a_template_gets_the_volume_and_the_name() {
     let template = |volume: &str| {
-        let container = json!({"name": "wipe", "volumeMounts": [{"name": "disk", "mountPath": "/d"}]});
+        let container = json!({"name": "wipe", "args": [], "volumeMounts": [{"name": "disk", "mountPath": "/d", "readOnly": false}]});
         let metadata = json!({"generateName": "wipe-", "namespace": "storage", "labels": {"a": "b"}});
         let spec = json!({"containers": [container], "volumes": [{"name": volume, "emptyDir": {}}]});
         let host_path = serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap();
@@ -77,10 +77,14 @@ fn a_template_gets_the_volume_and_the_name() {
     let view = RecycleView { volume: volume("Released", "a"), pod: None, users: Vec::new() };
     let made = plan::plan(&view, &Templates::new(&template("disk"), "image")).actions;
     let [Action::Ensure(made)] = &made[..] else { panic!("{made:?}") };
-    let made = json!(made.get::<Pod>().unwrap());
+    let mut made = json!(made.get::<Pod>().unwrap());
     let metadata = json!({"name": "recycler-for-v", "namespace": "storage", "labels": {"a": "b"},
         "annotations": {"pv.kubernetes.io/recycled-claim": "a"}});
     assert_eq!(made["metadata"], metadata);
     assert_eq!(made["spec"]["volumes"], json!([{"name": "disk", "hostPath": {"path": "/data"}}]));
     assert_eq!(made["spec"]["restartPolicy"], "Never");
+    made["spec"]["containers"] =
+        json!([{"name": "wipe", "volumeMounts": [{"name": "disk", "mountPath": "/d"}]}]);
+    let stored = RecycleView { pod: serde_json::from_value(made).unwrap(), ..view };
+    assert_eq!(words(plan::plan(&stored, &Templates::new(&template("disk"), "image")).actions), "");
 }
