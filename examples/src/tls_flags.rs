@@ -21,14 +21,14 @@ impl TlsFlags {
     pub fn limits(&self) -> TlsLimits {
         let mut limits = TlsLimits::default();
         limits.only_newest = self.tls_min_version == "VersionTLS13";
-        limits.cipher_suites.clone_from(&self.tls_cipher_suites);
+        limits.cipher_suites.extend(self.tls_cipher_suites.iter().filter(|name| !name.is_empty()).cloned());
         limits
     }
 }
 
 /// Upstream's lists name suites that are not spoken here, too.
 fn suite(name: &str) -> Result<String, String> {
-    match name.starts_with("TLS_") {
+    match name.is_empty() || name.starts_with("TLS_") {
         true => Ok(name.to_owned()),
         false => Err(format!("Cipher suite {name} not supported or doesn't exist")),
     }
