@@ -79,8 +79,12 @@ fn what_makes_no_sense_is_skipped() {
 #[test]
 fn what_was_given_up_is_decoded_again() {
     let mut objects = Objects::new(MAPS);
-    objects.take(MAPS[0], Step::All(vec![entry("a")]));
-    let before = names(&objects);
+    // Only what is decoded from its text has a version.
+    objects.add(MAPS[0], serde_json::json!({"metadata": {"name": "a"}}));
+    let versions = |objects: &Objects| -> Vec<String> {
+        objects.of("", "configmaps").map(|map| meta(map, "resourceVersion").to_owned()).collect()
+    };
+    assert_eq!(versions(&objects), [""]);
     objects.shrink();
-    assert_eq!((before, names(&objects)), (vec!["a".to_owned()], vec!["a".to_owned()]));
+    assert_eq!(versions(&objects), ["0"]);
 }
