@@ -68,7 +68,7 @@ pub struct Config {
     /// The pods that do so instead. Default: none.
     pub recycler_templates: RecyclerTemplates,
     /// How long a node that is not ready may keep a volume that it has mounted and that nobody wants there; `None`: until it is marked as out
-    /// of service. Default: 6 min.
+    /// of service, and on a node that was deleted until somebody deletes the `VolumeAttachment`. Default: 6 min.
     pub force_detach_after: Option<Duration>,
     /// After so long without a use a token in a Secret that was made by itself is invalid, and after as long again deleted. Default: 365 days.
     pub legacy_token_period: Duration,
