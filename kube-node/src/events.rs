@@ -40,16 +40,7 @@ impl Recorder {
         reason: &'static str,
         message: String,
     ) {
-        let meta = &pod.metadata;
-        let about = ObjectReference {
-            kind: Some("Pod".to_owned()),
-            name: meta.name.clone(),
-            namespace: meta.namespace.clone(),
-            uid: meta.uid.clone(),
-            field_path: container.map(|container| container_path(pod, container)),
-            ..ObjectReference::default()
-        };
-        self.send(about, level, reason, message);
+        self.send(reference(pod, container), level, reason, message);
     }
 
     /// An event about the node. Its uid is its name, as upstream has it.
@@ -63,11 +54,24 @@ impl Recorder {
         self.send(about, level, reason, message);
     }
 
-    fn send(&self, about: ObjectReference, level: Level, reason: &'static str, message: String) {
+    pub(crate) fn send(&self, about: ObjectReference, level: Level, reason: &'static str, message: String) {
         let about = ObjectReference { api_version: Some("v1".to_owned()), ..about };
         let mut happening = Happening::new(COMPONENT, about, level, reason, message);
         happening.instance = self.host.clone().into();
         self.recorder.record(happening);
+    }
+}
+
+/// A pod, or one of its containers, as events name it.
+pub(crate) fn reference(pod: &Pod, container: Option<&str>) -> ObjectReference {
+    let meta = &pod.metadata;
+    ObjectReference {
+        kind: Some("Pod".to_owned()),
+        name: meta.name.clone(),
+        namespace: meta.namespace.clone(),
+        uid: meta.uid.clone(),
+        field_path: container.map(|container| container_path(pod, container)),
+        ..ObjectReference::default()
     }
 }
 

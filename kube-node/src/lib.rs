@@ -95,7 +95,7 @@
 //!   ([`shim`]), [`image`]s and the routed [`network`]; [`runtime::fake`] runs nothing. [`adapter`]
 //!   implements them over others: [`adapter::cri`] for containerd and CRI-O, `adapter::logind` for the end of the machine.
 //! - `agent` hands pods, the API server's and static ones, to workers; `worker` looks, asks and acts for one
-//!   pod; `pod` holds what it asks: decisions as functions from values to values.
+//!   pod, which it holds as text while nothing happens; `pod` holds what it asks: decisions as functions from values to values.
 //! - `devices` gives containers what device plugins have, and `claims` what pods claim from DRA drivers; `plugins` finds
 //!   both, `cdi` reads what vendors say of their devices, and `podresources` tells monitors who has which.
 //! - `volumes`, `env`, `dns` and `objects` prepare what containers find, and [`VolumeFolders`] are persistent

@@ -42,6 +42,11 @@ impl Allocations {
         self.0.values().any(|allocated| allocated.refusal.is_some())
     }
 
+    /// Whether this one does. All others may use what they want.
+    pub(super) fn waits(&self, uid: &str) -> bool {
+        self.0.get(uid).is_some_and(|allocated| allocated.refusal.is_some())
+    }
+
     /// Whether the pod wants something else than it may use.
     pub(super) fn wants(&self, pod: &Pod) -> bool {
         self.0.get(uid(pod)).is_some_and(|allocated| differs(pod, &allocated.resources))

@@ -26,6 +26,7 @@ use super::{
 use crate::{
     Result,
     pod::{
+        kept::{Kept, is_over},
         mirror::{is_mirror, is_static, with_status_of, without_source},
         names,
         observed::Ending,
@@ -60,18 +61,12 @@ pub(super) struct Dispatcher {
     /// Pods that exist and have no worker because nobody can read them.
     unreadable: BTreeSet<String>,
     /// Pods that the API server does not have any more and of which something runs.
-    gone: BTreeMap<String, Arc<Pod>>,
+    gone: BTreeMap<String, Kept>,
     /// Pods without a worker until there is room.
     waiting: BTreeSet<String>,
     statics: Statics,
     mirrors: Mirrors,
     allocations: Allocations,
-}
-
-/// Whether nothing of a pod will run any more.
-fn is_over(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|s| s.phase.as_deref()).unwrap_or_default();
-    matches!(phase, "Succeeded" | "Failed")
 }
 
 fn uid_of(pod: &Pod) -> String {
@@ -122,7 +117,7 @@ impl Dispatcher {
             let uid = uid_of(&pod);
             let pod = Arc::new(with_status_of(&pod, self.mirrors.get(&name).as_deref()));
             self.table.insert(&uid, Arc::clone(&pod));
-            self.spawn(&uid, &pod, Latest::Pod(Arc::clone(&pod)));
+            self.spawn(&uid, &pod, Latest::Pod(self.granted(&pod)));
         }
     }
 
@@ -132,7 +127,7 @@ impl Dispatcher {
         let Some(pod) = self.statics.get(&name) else { return };
         let pod = Arc::new(with_status_of(pod, self.mirrors.get(&name).as_deref()));
         if let Some(handle) = self.workers.get(&uid_of(&pod)) {
-            handle.tell(Latest::Pod(pod));
+            handle.tell(Latest::Pod(Kept::new(pod)));
         }
     }
 
@@ -180,8 +175,7 @@ impl Dispatcher {
 
     fn vanish(&mut self, uid: &str) {
         self.unreadable.remove(uid);
-        let pod = self.table.get(uid);
-        self.table.remove(uid);
+        let pod = self.table.remove(uid);
         self.allocations.leave(uid);
         if let Some(handle) = self.workers.get(uid) {
             handle.tell(Latest::Gone(self.context.clock.now()));

@@ -49,7 +49,7 @@ pub struct Agent {
     plugins: Vec<Arc<dyn StoragePlugin>>,
     config: Arc<Config>,
     clock: Clock,
-    table: PodTable,
+    pub(super) table: PodTable,
     ready: watch::Sender<bool>,
     attached: Attached,
     /// Static pods of the program around this agent.

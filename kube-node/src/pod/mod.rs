@@ -9,6 +9,7 @@ pub(crate) mod config;
 pub(crate) mod expand;
 pub(crate) mod fields;
 pub(crate) mod isolation;
+pub(crate) mod kept;
 pub(crate) mod mirror;
 pub(crate) mod names;
 pub(crate) mod observed;

@@ -1,31 +1,32 @@
 //! Ports of the machine that pods take.
 
-use std::sync::Arc;
-
 use k8s_openapi::api::core::v1::Pod;
 
-/// Protocol, port and address.
-type Port<'p> = (&'p str, i32, &'p str);
+const EVERYWHERE: &str = "0.0.0.0";
 
-fn of(pod: &Pod) -> impl Iterator<Item = Port<'_>> {
+/// Protocol, port and address.
+pub(crate) type Port = (String, i32, String);
+
+pub(super) fn of(pod: &Pod) -> Vec<Port> {
     let spec = pod.spec.iter();
     let containers =
         spec.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
     let ports = containers.flat_map(|container| container.ports.iter().flatten());
-    ports.filter_map(|port| {
-        let address = port.host_ip.as_deref().filter(|address| !address.is_empty()).unwrap_or("0.0.0.0");
-        let protocol = port.protocol.as_deref().unwrap_or("TCP");
-        Some((protocol, port.host_port.filter(|port| *port > 0)?, address))
-    })
+    let ports = ports.filter_map(|port| {
+        let number = port.host_port.filter(|port| *port > 0)?;
+        let address = port.host_ip.as_deref().filter(|address| !address.is_empty()).unwrap_or(EVERYWHERE);
+        Some((port.protocol.as_deref().unwrap_or("TCP").to_owned(), number, address.to_owned()))
+    });
+    ports.collect()
 }
 
-/// Whether a pod wants a port that one of the others has.
-pub(crate) fn clash(pod: &Pod, others: &[Arc<Pod>]) -> bool {
-    let is_same = |one: Port<'_>, other: Port<'_>| {
-        let everywhere = [one.2, other.2].contains(&"0.0.0.0");
-        (one.0, one.1) == (other.0, other.1) && (everywhere || one.2 == other.2)
+/// Whether one pod wants a port that another has.
+pub(crate) fn clash(wanted: &[Port], taken: &[Port]) -> bool {
+    let is_same = |one: &Port, other: &Port| {
+        let everywhere = one.2 == EVERYWHERE || other.2 == EVERYWHERE;
+        (&one.0, one.1) == (&other.0, other.1) && (everywhere || one.2 == other.2)
     };
-    of(pod).any(|wanted| others.iter().flat_map(|other| of(other)).any(|taken| is_same(wanted, taken)))
+    wanted.iter().any(|wanted| taken.iter().any(|taken| is_same(wanted, taken)))
 }
 
 #[cfg(test)]
@@ -43,7 +44,7 @@ mod tests {
         let port = |number: i32, protocol: &str, address: &str| {
             pod(json!({"containerPort": 1, "hostPort": number, "protocol": protocol, "hostIP": address}))
         };
-        let others = [port(80, "TCP", "10.0.0.1"), port(53, "UDP", "")].map(Arc::new);
+        let others = [port(80, "TCP", "10.0.0.1"), port(53, "UDP", "")].map(|pod| of(&pod)).concat();
         for (wanted, expected) in [
             (port(80, "TCP", "10.0.0.1"), true),
             (port(80, "TCP", ""), true),
@@ -52,7 +53,7 @@ mod tests {
             (port(53, "UDP", "127.0.0.1"), true),
             (pod(json!({"containerPort": 80})), false),
         ] {
-            assert_eq!(clash(&wanted, &others), expected, "{wanted:?}");
+            assert_eq!(clash(&of(&wanted), &others), expected, "{wanted:?}");
         }
     }
 }

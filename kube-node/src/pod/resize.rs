@@ -15,8 +15,15 @@ use super::{
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, Resources};
 
-/// What the containers of a pod may use, by name.
-pub(crate) type Allocation = BTreeMap<String, ResourceRequirements>;
+/// What the containers of a pod may use, with their names. A map would have room for eleven.
+#[derive(Debug, Default)]
+pub(crate) struct Allocation(Box<[(String, ResourceRequirements)]>);
+
+impl Allocation {
+    fn get(&self, name: &str) -> Option<&ResourceRequirements> {
+        self.0.iter().find(|(known, _)| known == name).map(|(_, resources)| resources)
+    }
+}
 
 /// Why a resize has to wait, in the words of the condition `PodResizePending`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +81,7 @@ pub(crate) fn allocated(pod: &Pod) -> Allocation {
             None => container.resources.clone().unwrap_or_default(),
         }
     };
-    resizable(pod).map(|container| (container.name.clone(), of(container))).collect()
+    Allocation(resizable(pod).map(|container| (container.name.clone(), of(container))).collect())
 }
 
 /// Whether a pod wants other resources than it may use.

@@ -37,7 +37,7 @@ impl Sources {
     pub(super) fn get(&self, request: &GetRequest) -> Result<GetAnswer> {
         let GetRequest { name, namespace } = request;
         let missing = || Error::Failed(format!("pod {name} in namespace {namespace} not found"));
-        let pod = self.pods.find(namespace, name, None).ok_or_else(missing)?;
+        let pod = self.pods.find(namespace, name).ok_or_else(missing)?;
         Ok(GetAnswer { pod: Some(self.pod(&pod)) })
     }
 

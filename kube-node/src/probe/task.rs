@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{Pod, Probe};
+use k8s_openapi::api::core::v1::{ObjectReference, Probe};
 use tokio::{sync::mpsc, task::JoinSet};
 
 use super::{Counter, Target};
@@ -49,7 +49,8 @@ pub(crate) struct Probing {
 #[derive(Clone)]
 pub(crate) struct Prober {
     pub(crate) target: Target,
-    pub(crate) pod: std::sync::Arc<Pod>,
+    /// The container as events name it.
+    pub(crate) about: ObjectReference,
     pub(crate) events: Recorder,
     pub(crate) verdicts: mpsc::Sender<Verdict>,
 }
@@ -106,8 +107,7 @@ impl Prober {
             }
             if let Err(error) = &result {
                 let message = format!("{} probe failed: {error}", kind.as_str());
-                let name = Some(self.target.container.name.as_str());
-                self.events.pod(&self.pod, name, Level::Warning, "Unhealthy", message);
+                self.events.send(self.about.clone(), Level::Warning, "Unhealthy", message);
             }
             let Some(success) = counter.record(result.is_ok()) else { continue };
             let verdict = Verdict { id: self.target.id.clone(), kind, success };

@@ -153,11 +153,11 @@ impl KubeletServer {
         let answered = match route {
             Route::Health => return text(StatusCode::OK, "ok"),
             Route::Logs(at, parameters) => {
-                let pod = self.pods.as_ref().map(|pods| pods.find(&at.namespace, &at.pod, None));
+                let pod = self.pods.as_ref().map(|pods| pods.find(&at.namespace, &at.pod));
                 logs::answer(&*self.runtime, &at, pod, &parameters, self.clock.now()).await
             }
             Route::Exec(at, request) => {
-                let pod = self.pods.as_ref().and_then(|pods| pods.find(&at.namespace, &at.pod, None));
+                let pod = self.pods.as_ref().and_then(|pods| pods.find(&at.namespace, &at.pod));
                 exec::answer(&*self.runtime, &at, pod, request, parts).await
             }
             Route::Stats(page) => stats::answer(page, &self.stats, &*self.runtime).await,

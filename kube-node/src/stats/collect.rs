@@ -108,7 +108,7 @@ impl Collector {
     }
 
     async fn on_disk(&self, config: &Arc<Config>, table: &PodTable) -> HashMap<String, Arc<OnDisk>> {
-        let pods = table.all().iter().map(|pod| pod_ref(pod)).collect();
+        let pods = table.those(|_| true).iter().map(|pod| pod.outline().whose.clone()).collect();
         self.disks.lock().await.look(config, pods, self.clock.now()).await
     }
 

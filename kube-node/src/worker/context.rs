@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, path::Path, sync::Arc};
 
 use jiff::Timestamp;
-use k8s_openapi::{
-    api::core::v1::{Node, Pod, PodSpec},
-    apimachinery::pkg::api::resource::Quantity,
-};
+use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -22,11 +19,11 @@ use crate::{
     pod::{
         apparmor,
         fields::FieldContext,
+        kept::{Kept, Outline},
         observed::Ending,
         place::{asks_for_labels, is_wanted},
         ports, pressure,
         resize::Refusal,
-        resources,
         status::NodeFacts,
         sysctl,
     },
@@ -39,7 +36,7 @@ use crate::{
 #[derive(Debug, Clone)]
 pub(crate) enum Latest {
     /// The pod as it is.
-    Pod(Arc<Pod>),
+    Pod(Kept),
     /// It was removed, seen at this time.
     Gone(Timestamp),
 }
@@ -61,8 +58,8 @@ impl From<Latest> for News {
     }
 }
 
-/// Reason, resource, how to read its amounts, and how much there is.
-type Check = (&'static str, &'static str, fn(&Quantity) -> i64, i64);
+/// Reason, resource, how much a pod asks for, and how much there is.
+type Check = (&'static str, &'static str, fn(&Outline) -> i64, i64);
 
 /// Everything that workers need and do not own.
 pub(crate) struct Context {
@@ -139,11 +136,10 @@ impl Context {
     }
 
     /// Why a running pod cannot have what it wants beside the others, if so: now, or ever.
-    pub(crate) fn resize_refusal(&self, pod: &Pod, others: &[Arc<Pod>]) -> Option<Refusal> {
+    pub(crate) fn resize_refusal(&self, pod: &Pod, others: &[Kept]) -> Option<Refusal> {
         let room = crate::node::allocatable_amounts(&self.config, self.capacity);
-        let memory = resources::request(pod, "memory", crate::pod::quantity::value);
-        let cpu = resources::request(pod, "cpu", crate::pod::quantity::millis);
-        let checks = [("memory", memory, room.memory_bytes), ("cpu", cpu, room.cpu_millis)];
+        let Outline { memory_bytes, cpu_millis, .. } = Outline::of(pod);
+        let checks = [("memory", memory_bytes, room.memory_bytes), ("cpu", cpu_millis, room.cpu_millis)];
         if let Some((name, wanted, all)) = checks.into_iter().find(|(_, wanted, all)| wanted > all) {
             let message =
                 format!("Node didn't have enough capacity: {name}, requested: {wanted}, capacity: {all}");
@@ -153,25 +149,24 @@ impl Context {
     }
 
     /// Why the node cannot take a pod beside those it has, if so: upstream's reason and message.
-    pub(crate) fn refusal(&self, pod: &Pod, others: &[Arc<Pod>]) -> Option<(&'static str, String)> {
+    pub(crate) fn refusal(&self, pod: &Pod, others: &[Kept]) -> Option<(&'static str, String)> {
         if let Some(text) = pressure::refusal(pod, *self.pressures.borrow()) {
             return Some(("Evicted", text));
         }
-        if ports::clash(pod, others) {
+        let pod = Outline::of(pod);
+        if others.iter().any(|other| ports::clash(&pod.ports, &other.outline().ports)) {
             let text =
                 "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports";
             return Some(("NodePorts", text.to_owned()));
         }
         let room = crate::node::allocatable_amounts(&self.config, self.capacity);
-        let used = |name, read: fn(&_) -> i64| {
-            others.iter().map(|p| resources::request(p, name, read)).fold(0, i64::saturating_add)
-        };
         let checks: [Check; 2] = [
-            ("OutOfcpu", "cpu", crate::pod::quantity::millis, room.cpu_millis),
-            ("OutOfmemory", "memory", crate::pod::quantity::value, room.memory_bytes),
+            ("OutOfcpu", "cpu", |pod| pod.cpu_millis, room.cpu_millis),
+            ("OutOfmemory", "memory", |pod| pod.memory_bytes, room.memory_bytes),
         ];
-        for (reason, name, read, capacity) in checks {
-            let (wanted, used) = (resources::request(pod, name, read), used(name, read));
+        for (reason, name, asked, capacity) in checks {
+            let wanted = asked(&pod);
+            let used = others.iter().map(|other| asked(other.outline())).fold(0, i64::saturating_add);
             if wanted > 0 && used.saturating_add(wanted) > capacity {
                 let text = format!(
                     "Node didn't have enough resource: {name}, requested: {wanted}, used: {used}, capacity: {capacity}"

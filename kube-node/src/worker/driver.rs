@@ -4,15 +4,15 @@ mod look;
 mod news;
 mod outcome;
 mod resizing;
+mod rest;
 mod stage;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures::stream::{FuturesUnordered, StreamExt};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::{
-    sync::{Notify, mpsc, watch},
+    sync::{Notify, watch},
     task::JoinSet,
     time::Instant,
 };
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Context, News,
-    lifecycle::{Probes, apply},
+    lifecycle::Probes,
     ops::{Outcome, Subject, key, perform},
 };
 use crate::{
@@ -35,15 +35,12 @@ use crate::{
         spec::{PodContainer, containers, pod_ref},
         status,
     },
-    probe::Verdict,
     seam::{ContainerId, ContainerState, ContainerStatus},
     volumes::{Mounted, references},
 };
 
 pub(crate) use stage::{Stage, Stages};
 
-/// How many verdicts of probes may wait.
-const VERDICTS: usize = 16;
 /// Between two attempts of something that failed.
 const RETRY: SignedDuration = SignedDuration::from_secs(2);
 /// How long a pod without news goes between two looks.
@@ -71,7 +68,6 @@ pub(crate) struct Worker {
     ops: JoinSet<(Option<Busy>, Outcome)>,
     starts: BTreeMap<String, tokio::task::AbortHandle>,
     probes: Probes,
-    verdicts: mpsc::Receiver<Verdict>,
     changes: Vec<(Arc<Changes>, watch::Receiver<u64>)>,
     last_words: BTreeMap<ContainerId, String>,
     told_backoff: BTreeMap<String, Timestamp>,
@@ -97,7 +93,6 @@ pub(crate) enum Admission {
 
 impl Worker {
     pub(crate) fn new(context: Arc<Context>, pod: Arc<Pod>, admission: Admission) -> Self {
-        let (sender, verdicts) = mpsc::channel(VERDICTS);
         let mut worker = Self {
             containers: Arc::new(containers(&pod)),
             known: Arc::clone(&pod),
@@ -113,8 +108,7 @@ impl Worker {
             report_after: None,
             ops: JoinSet::new(),
             starts: BTreeMap::new(),
-            probes: Probes::new(sender),
-            verdicts,
+            probes: Probes::default(),
             changes: Vec::new(),
             last_words: BTreeMap::new(),
             told_backoff: BTreeMap::new(),
@@ -218,34 +212,11 @@ impl Worker {
             if self.done {
                 break;
             }
-            look = true;
-            tokio::select! {
-                () = shutdown.cancelled() => return,
-                changed = latest.changed() => match changed {
-                    Ok(()) => {
-                        let news = latest.borrow_and_update().clone();
-                        self.hear(news);
-                        look = false;
-                    }
-                    Err(_) => return,
-                },
-                () = poke.notified() => {}
-                Some(joined) = self.ops.join_next(), if !self.ops.is_empty() => match joined {
-                    Ok((busy, outcome)) => self.finish(busy, outcome),
-                    // What it has left nobody knows: another worker looks at everything anew.
-                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                    Err(_) => self.forget_aborted(),
-                },
-                Some(verdict) = self.verdicts.recv() => {
-                    apply(&verdict, &self.containers, &self.observed, &mut self.memory);
-                    look = false;
-                }
-                () = changed_object(&mut self.changes) => {
-                    self.memory.mount_retry = None;
-                    self.outdated = true;
-                }
-                () = tokio::time::sleep_until(wake) => {}
-            }
+            let packed = self.pack(&latest);
+            let cause = shutdown.run_until_cancelled(self.wait(&mut latest, &poke, wake)).await;
+            let Some(cause) = cause.flatten() else { return };
+            packed.inspect(|pod| self.unpack(pod));
+            look = self.take(cause);
         }
     }
 
@@ -400,18 +371,5 @@ impl Worker {
         if let Some(name) = name {
             self.starts.insert(name, handle);
         }
-    }
-}
-
-/// Resolves when one of the objects behind the pod's volumes changes.
-async fn changed_object(changes: &mut [(Arc<Changes>, watch::Receiver<u64>)]) {
-    let waiting = changes.iter_mut().map(|(_, version)| async {
-        if version.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
-    });
-    let mut waiting: FuturesUnordered<_> = waiting.collect();
-    if waiting.next().await.is_none() {
-        std::future::pending::<()>().await;
     }
 }

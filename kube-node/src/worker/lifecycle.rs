@@ -1,12 +1,13 @@
 //! Probes of running containers, and what their verdicts mean.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
 use k8s_openapi::api::core::v1::{Pod, Probe};
 use tokio::sync::mpsc;
 
 use super::{hooks, ops::Subject};
 use crate::{
+    events::reference,
     pod::{
         observed::{Health, Memory, Observed},
         spec::{Kind, PodContainer},
@@ -15,15 +16,21 @@ use crate::{
     seam::{ContainerId, ContainerState, ContainerStatus},
 };
 
+/// How many verdicts of probes may wait.
+const VERDICTS: usize = 16;
+
 /// Starts and ends probes as containers come and go.
+#[derive(Default)]
 pub(super) struct Probes {
     running: HashMap<ContainerId, (bool, Probing)>,
-    sender: mpsc::Sender<Verdict>,
+    /// From the first probe on.
+    verdicts: Option<(mpsc::Sender<Verdict>, mpsc::Receiver<Verdict>)>,
 }
 
 impl Probes {
-    pub(super) fn new(sender: mpsc::Sender<Verdict>) -> Self {
-        Self { running: HashMap::new(), sender }
+    /// The next verdict; `None` at once if nothing was ever probed.
+    pub(super) async fn verdict(&mut self) -> Option<Verdict> {
+        self.verdicts.as_mut()?.1.recv().await
     }
 
     /// Brings health entries and probe tasks in line with what runs.
@@ -55,7 +62,9 @@ impl Probes {
         health: &Health,
         stopping: bool,
     ) {
-        if container.kind == Kind::Init {
+        let spec = &container.spec;
+        let probes = [&spec.startup_probe, &spec.liveness_probe, &spec.readiness_probe];
+        if container.kind == Kind::Init || probes.iter().all(|probe| probe.is_none()) {
             return;
         }
         let phase = health.started;
@@ -71,9 +80,9 @@ impl Probes {
         }
         let prober = Prober {
             target: hooks::target(subject, &status.id, container),
-            pod: Arc::clone(&subject.pod),
+            about: reference(&subject.pod, Some(container.name())),
             events: subject.context.events.clone(),
-            verdicts: self.sender.clone(),
+            verdicts: self.verdicts.get_or_insert_with(|| mpsc::channel(VERDICTS)).0.clone(),
         };
         // Probes of a container that has run for a while were adopted: spread them.
         let age = status.started_at.map_or(0, |at| subject.context.clock.now().duration_since(at).as_secs());
@@ -104,17 +113,16 @@ fn first_health(container: &PodContainer, status: &ContainerStatus, pod: &Pod) -
     }
 }
 
-/// Applies a verdict; true when it changed something.
+/// Applies a verdict.
 pub(super) fn apply(
     verdict: &Verdict,
     containers: &[PodContainer],
     observed: &Observed,
     memory: &mut Memory,
-) -> bool {
-    let Some(status) = observed.containers().iter().find(|c| c.id == verdict.id) else { return false };
-    let Some(container) = containers.iter().find(|c| c.name() == status.name) else { return false };
-    let Some(health) = memory.health.get_mut(&verdict.id) else { return false };
-    let before = health.clone();
+) {
+    let Some(status) = observed.containers().iter().find(|c| c.id == verdict.id) else { return };
+    let Some(container) = containers.iter().find(|c| c.name() == status.name) else { return };
+    let Some(health) = memory.health.get_mut(&verdict.id) else { return };
     match (verdict.kind, verdict.success) {
         (VerdictKind::Startup, true) => health.started = true,
         (VerdictKind::Readiness, success) => health.ready = success,
@@ -126,7 +134,6 @@ pub(super) fn apply(
             health.restart = Some(restart(container, "liveness", container.spec.liveness_probe.as_ref()));
         }
     }
-    before != *health
 }
 
 fn restart(container: &PodContainer, kind: &str, probe: Option<&Probe>) -> (String, Option<i64>) {

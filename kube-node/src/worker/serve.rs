@@ -33,7 +33,7 @@ pub(crate) async fn serve(
             return;
         }
         if let Latest::Pod(now) = &latest.borrow().latest {
-            pod = Arc::clone(now);
+            pod = now.get();
         }
         // Of a pod that the node has taken the API server knows since when.
         if pod.status.as_ref().is_some_and(|status| status.start_time.is_some()) {

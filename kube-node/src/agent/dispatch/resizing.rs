@@ -6,16 +6,27 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::{Dispatcher, is_over, uid_of};
 use crate::{
-    pod::{conditions::RESIZING, resize::Refusal},
+    pod::{conditions::RESIZING, kept::Kept, resize::Refusal},
     worker::Latest,
 };
 
 impl Dispatcher {
     /// The other pods that are not over, with what they may use.
-    pub(super) fn others(&self, pod: &Pod) -> Vec<Arc<Pod>> {
+    pub(super) fn others(&self, pod: &Pod) -> Vec<Kept> {
         let uid = uid_of(pod);
-        let others = self.table.all().into_iter().filter(|p| uid_of(p) != uid && !is_over(p));
-        others.map(|pod| self.allocations.granted(&pod)).collect()
+        let others = self.table.those(|other| other.whose.uid != uid && !other.is_over);
+        let waits = |other: &Kept| self.allocations.waits(&other.outline().whose.uid);
+        others
+            .into_iter()
+            .map(|other| if waits(&other) { self.granted(&other.get()) } else { other })
+            .collect()
+    }
+
+    /// A pod of the table with what it may use. Mostly that is the table's own, which its worker packs for both.
+    pub(super) fn granted(&self, pod: &Arc<Pod>) -> Kept {
+        let granted = self.allocations.granted(pod);
+        let own = self.table.kept(&uid_of(pod)).filter(|_| Arc::ptr_eq(&granted, pod));
+        own.unwrap_or_else(|| Kept::new(granted))
     }
 
     /// Looks at a pod that has changed.
@@ -47,8 +58,8 @@ impl Dispatcher {
         if !self.allocations.any_waits() {
             return;
         }
-        let mut waiting = self.table.all();
-        waiting.retain(|pod| self.allocations.refusal(pod).is_some());
+        let waiting = self.table.those(|pod| self.allocations.waits(&pod.whose.uid));
+        let mut waiting: Vec<_> = waiting.iter().map(Kept::get).collect();
         self.allocations.sort(&mut waiting);
         for pod in waiting {
             if self.decide(&pod) {
@@ -70,7 +81,7 @@ impl Dispatcher {
     /// Tells a worker of its pod and of what that may use.
     pub(super) fn tell(&self, pod: &Arc<Pod>) {
         let Some(handle) = self.workers.get(&uid_of(pod)) else { return };
-        let (granted, refusal) = (self.allocations.granted(pod), self.refusal(pod));
+        let (granted, refusal) = (self.granted(pod), self.refusal(pod));
         handle.news.send_modify(|news| {
             news.latest = Latest::Pod(granted);
             news.refusal = refusal;

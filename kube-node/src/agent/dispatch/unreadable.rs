@@ -13,8 +13,7 @@ impl Dispatcher {
         let status: PodStatus = object.part("status");
         let mut pod = Pod { metadata: object.metadata.clone(), spec: None, status: Some(status) };
         let uid = uid_of(&pod);
-        pod.spec =
-            self.table.all().iter().find(|known| uid_of(known) == uid).and_then(|known| known.spec.clone());
+        pod.spec = self.table.get(&uid).and_then(|known| known.spec.clone());
         if pod.spec.is_some() || pod.metadata.deletion_timestamp.is_some() || is_mirror(&pod) {
             return self.apply(pod);
         }

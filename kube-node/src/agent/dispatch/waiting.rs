@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::{Dispatcher, is_over, uid_of};
 use crate::{
     events::Level,
-    pod::mirror::is_static,
+    pod::{kept::Kept, mirror::is_static},
     worker::{Latest, Stage},
 };
 
@@ -24,8 +24,7 @@ impl Dispatcher {
                 return self.wait(pod);
             }
             self.waiting.remove(&uid);
-            let granted = self.allocations.granted(pod);
-            self.spawn(&uid, &granted, Latest::Pod(Arc::clone(&granted)));
+            self.spawn(&uid, &self.allocations.granted(pod), Latest::Pod(self.granted(pod)));
         }
         self.tell(pod);
     }
@@ -51,24 +50,23 @@ impl Dispatcher {
             return false;
         }
         let others = self.others(pod);
-        let all: Vec<Arc<Pod>> = others.iter().cloned().chain(lingering).collect();
+        let all: Vec<Kept> = others.iter().cloned().chain(lingering).collect();
         self.context.refusal(pod, &others).is_none() && self.context.refusal(pod, &all).is_some()
     }
 
     /// Whether a pod is there and not over.
     fn lives(&self, uid: &str) -> bool {
-        self.table.get(uid).is_some_and(|pod| !is_over(&pod))
+        self.table.kept(uid).is_some_and(|pod| !pod.outline().is_over)
     }
 
     /// Pods that are gone or over, and have not ended.
-    fn lingering(&self) -> Vec<Arc<Pod>> {
-        let mut over = self.table.all();
-        over.retain(|pod| is_over(pod) && self.context.stages.runs(&uid_of(pod)));
+    fn lingering(&self) -> Vec<Kept> {
+        let over = self.table.those(|pod| pod.is_over && self.context.stages.runs(&pod.whose.uid));
         self.gone.values().cloned().chain(over).collect()
     }
 
     /// A pod is gone. What it has is free once it has ended.
-    pub(super) fn bury(&mut self, uid: &str, pod: Option<Arc<Pod>>) {
+    pub(super) fn bury(&mut self, uid: &str, pod: Option<Kept>) {
         self.waiting.remove(uid);
         if !self.context.stages.runs(uid) {
             self.context.devices.take_back(uid);
@@ -87,7 +85,7 @@ impl Dispatcher {
         let stages = &self.context.stages;
         let ended: Vec<String> = self.gone.keys().filter(|uid| !stages.runs(uid)).cloned().collect();
         ended.iter().for_each(|uid| drop(self.gone.remove(uid)));
-        let has_gone = |uid: &str| self.table.get(uid).is_some_and(|pod| is_over(&pod));
+        let has_gone = |uid: &str| self.table.kept(uid).is_some_and(|pod| pod.outline().is_over);
         self.context
             .devices
             .retain(|uid| !ended.iter().any(|one| one == uid) && (stages.runs(uid) || !has_gone(uid)));

@@ -82,7 +82,7 @@ impl Evictor {
         let (now, left) = (self.clock.now(), self.readings.left().await);
         let (pressures, starved) = memory.watch.look(&self.config, &left, now);
         self.pressures.send_if_modified(|known| std::mem::replace(known, pressures) != pressures);
-        memory.told.retain(|uid| self.table.get(uid).is_some());
+        memory.told.retain(|uid| self.table.kept(uid).is_some());
         if self.is_ending(memory, now) || self.end_excessive(memory, now).await? {
             return Ok(());
         }

@@ -10,6 +10,7 @@ mod malformed;
 mod panics;
 mod replacing;
 mod resizing;
+mod rest;
 mod sandbox;
 mod server;
 mod sidecars;

@@ -29,7 +29,7 @@ impl Worker {
             Latest::Gone(at) => {
                 self.vanished.get_or_insert(at);
             }
-            Latest::Pod(pod) => self.accept(pod),
+            Latest::Pod(pod) => self.accept(pod.get()),
         }
         self.hear_refusal(news.refusal);
         // It may have ended by itself meanwhile.

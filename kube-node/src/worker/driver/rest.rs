@@ -1,0 +1,98 @@
+//! Between two steps: what a worker waits for, and how little it holds meanwhile.
+
+use std::sync::{Arc, LazyLock};
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use k8s_openapi::api::core::v1::Pod;
+use tokio::{
+    sync::{Notify, watch},
+    task::JoinError,
+    time::Instant,
+};
+
+use super::Worker;
+use crate::{
+    objects::Changes,
+    pod::{kept::Kept, observed::Busy, spec::containers},
+    probe::Verdict,
+    worker::{Latest, News, lifecycle::apply, ops::Outcome},
+};
+
+/// What all workers hold in the place of a pod that is packed.
+static NO_POD: LazyLock<Arc<Pod>> = LazyLock::new(Arc::default);
+
+/// Why a worker goes on.
+pub(super) enum Cause {
+    News(News),
+    /// The runtime has something new, or it is time.
+    Look,
+    Done(Result<(Option<Busy>, Outcome), JoinError>),
+    Verdict(Verdict),
+    /// An object that a volume shows has changed.
+    Object,
+}
+
+impl Worker {
+    /// Lets go of the decoded pod if nothing is under way and the API server knows all. Nothing but [`Self::wait`] may happen until
+    /// [`Self::unpack`] has it back.
+    pub(super) fn pack(&mut self, latest: &watch::Receiver<News>) -> Option<Kept> {
+        let Latest::Pod(kept) = latest.borrow().latest.clone() else { return None };
+        if !self.ops.is_empty() || !Arc::ptr_eq(&self.pod, &self.known) || !kept.pack(&self.known) {
+            return None;
+        }
+        (self.pod, self.known, self.containers) = (NO_POD.clone(), NO_POD.clone(), Arc::default());
+        // A map that was emptied keeps its room, and a copy has none.
+        (self.memory, self.starts) = (self.memory.clone(), self.starts.clone());
+        Some(kept)
+    }
+
+    pub(super) fn unpack(&mut self, kept: &Kept) {
+        self.known = kept.get();
+        (self.pod, self.containers) = (Arc::clone(&self.known), Arc::new(containers(&self.known)));
+    }
+
+    /// `None`: nobody tells of the pod any more.
+    pub(super) async fn wait(
+        &mut self,
+        latest: &mut watch::Receiver<News>,
+        poke: &Notify,
+        until: Instant,
+    ) -> Option<Cause> {
+        Some(tokio::select! {
+            changed = latest.changed() => Cause::News(changed.map(|()| latest.borrow_and_update().clone()).ok()?),
+            Some(joined) = self.ops.join_next() => Cause::Done(joined),
+            Some(verdict) = self.probes.verdict() => Cause::Verdict(verdict),
+            () = changed_object(&mut self.changes) => Cause::Object,
+            () = poke.notified() => Cause::Look,
+            () = tokio::time::sleep_until(until) => Cause::Look,
+        })
+    }
+
+    /// Takes what has happened, and says whether the runtime may have something new.
+    pub(super) fn take(&mut self, cause: Cause) -> bool {
+        let look = !matches!(cause, Cause::News(_) | Cause::Verdict(_));
+        match cause {
+            Cause::News(news) => self.hear(news),
+            Cause::Look => {}
+            Cause::Done(Ok((busy, outcome))) => self.finish(busy, outcome),
+            // What it has left nobody knows: another worker looks at everything anew.
+            Cause::Done(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Cause::Done(Err(_)) => self.forget_aborted(),
+            Cause::Verdict(verdict) => apply(&verdict, &self.containers, &self.observed, &mut self.memory),
+            Cause::Object => (self.memory.mount_retry, self.outdated) = (None, true),
+        }
+        look
+    }
+}
+
+/// Resolves when one of the objects behind the pod's volumes changes.
+async fn changed_object(changes: &mut [(Arc<Changes>, watch::Receiver<u64>)]) {
+    let waiting = changes.iter_mut().map(|(_, version)| async {
+        if version.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    });
+    if waiting.len() == 0 || waiting.collect::<FuturesUnordered<_>>().next().await.is_none() {
+        std::future::pending::<()>().await;
+    }
+}
