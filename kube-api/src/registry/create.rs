@@ -88,6 +88,7 @@ impl Registry {
         set_meta(&mut object, "uid", self.uid());
         set_meta(&mut object, "creationTimestamp", self.config.clock.rfc3339());
         let owners = owners.unwrap_or_else(|| self.first_owner(subject, &object, options));
+        self.abreast.wait().await;
         let review = Review::new(Operation::Create, subject, options.dry_run);
         let identity = IDENTITY.map(|key| object["metadata"].get(key).cloned());
         self.admit(&review, &mut object, None).await?;
@@ -100,6 +101,7 @@ impl Registry {
         self.dropped.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
         Form::of(kind).invalid(&subject.name, kind.validate(&object))?;
+        self.abreast.wait().await;
         self.check(&review, Some(&object), None).await?;
         let mut warnings = kind.warnings(&object);
         warnings.extend(self.advice(&review, &object, None).await?);

@@ -1,5 +1,6 @@
 //! The generic path of every kind over the store: there is one implementation of each verb, and a kind is a row.
 
+mod abreast;
 mod apply;
 mod assign;
 mod charge;
@@ -70,6 +71,7 @@ pub(crate) struct Registry {
     pub(crate) reviews: Reviews,
     /// What is served, which may change at any time: a call looks once and goes on with what it saw.
     pub(crate) served: Served,
+    pub(crate) abreast: abreast::Abreast,
     dropped: Dropped,
     known: known::Known,
     turns: charge::Turns,
@@ -118,6 +120,7 @@ impl Registry {
         Self {
             pool: Pool::new(&config),
             dropped: Dropped::new(&config.feature_gates),
+            abreast: abreast::Abreast::new(),
             known: known::Known::default(),
             turns: charge::Turns::default(),
             random: Mutex::new(config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed)),

@@ -67,6 +67,11 @@ impl Inner {
     async fn in_time(&self, call: &mut Call, body: Bytes) -> Result<Response<Body>> {
         let longest = self.registry.config.request_timeout;
         let limit = call.query().timeout()?.map_or(longest, |wanted| wanted.min(longest));
+        let writes = matches!(call.info.verb, Verb::Create | Verb::Update | Verb::Patch | Verb::Delete);
+        let place = writes.then(|| self.registry.abreast.join());
+        if place.is_some() {
+            self.registry.abreast.wait().await;
+        }
         let work = std::pin::pin!(self.dispatch(call, body));
         tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timed_out()))
     }
