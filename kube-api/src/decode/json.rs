@@ -1,20 +1,30 @@
 //! JSON with duplicate keys recorded.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::map::Entry;
+use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 
 use super::{DecodeError, Decoded};
 
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
+    read(body, &Found::default())
+}
+
+/// An object without its `managedFields`, and these as text. Most clients send them back as they got them, and they are half of an object.
+pub(crate) fn parted(body: &[u8]) -> Result<(Decoded, Option<Box<RawValue>>), DecodeError> {
+    let found = Found { owners: Some(Cell::default()), ..Found::default() };
+    Ok((read(body, &found)?, found.owners.and_then(Cell::into_inner)))
+}
+
+fn read(body: &[u8], found: &Found) -> Result<Decoded, DecodeError> {
     let mut reader = serde_json::Deserializer::from_slice(body);
-    let found = Found::default();
     let value = found.value(&mut reader).and_then(|value| reader.end().map(|()| value));
     let value = value.map_err(|e| DecodeError::Json(go_words(&e, body)))?;
-    Ok(Decoded { value, duplicates: found.duplicates.into_inner() })
+    Ok(Decoded { value, duplicates: found.duplicates.take() })
 }
 
 /// The commonest complaints as Go's decoder phrases them; the rest keep serde's text.
@@ -55,6 +65,8 @@ fn syntax_place(text: &str) -> &'static str {
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) duplicates: RefCell<Vec<String>>,
+    /// Where the `managedFields` go, if they are wanted apart.
+    owners: Option<Cell<Option<Box<RawValue>>>>,
 }
 
 /// A step into a value, and those before it. They lie on the stack of whoever reads the value, so that a path costs nothing until
@@ -70,6 +82,11 @@ enum Step<'a> {
 }
 
 impl Place<'_> {
+    fn is_owners(&self) -> bool {
+        matches!(self.step, Step::Key("managedFields"))
+            && matches!(self.above, Some(Place { above: None, step: Step::Key("metadata") }))
+    }
+
     fn write(&self, text: &mut String) {
         if let Some(above) = self.above {
             above.write(text);
@@ -183,6 +200,10 @@ impl<'de> Visitor<'de> for Seed<'_> {
         while let Some(key) = entries.next_key::<String>()? {
             let slot = map.entry(key);
             let place = self.below(Step::Key(slot.key()));
+            if let Some(owners) = self.found.owners.as_ref().filter(|_| place.is_owners()) {
+                owners.replace(Some(entries.next_value()?)).inspect(|_| self.found.duplicate(&place));
+                continue;
+            }
             if matches!(slot, Entry::Occupied(_)) {
                 self.found.duplicate(&place);
             }

@@ -13,6 +13,7 @@ mod tests;
 
 use serde_json::Value;
 
+pub(crate) use json::parted;
 pub use media::MediaType;
 
 /// A decoded body.

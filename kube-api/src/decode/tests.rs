@@ -11,6 +11,14 @@ fn duplicates_carry_their_path_and_the_last_wins() {
 }
 
 #[test]
+fn only_the_owners_of_the_object_itself_are_set_aside() {
+    let rest = json!({"managedFields": 1, "metadata": {"a": {"managedFields": 2}}, "spec": {"metadata": {"managedFields": 3}}});
+    let body = rest.to_string().replacen(r#"{"a""#, r#"{"managedFields": [{"a": 1}],"a""#, 1);
+    let (object, owners) = parted(body.as_bytes()).unwrap();
+    assert_eq!((object.value, owners.unwrap().get()), (rest, r#"[{"a": 1}]"#));
+}
+
+#[test]
 fn yaml_is_decoded_with_its_types() {
     let body = b"a: 1\nb: [x, \"2\", true, null]\nc:\n  d: 1.5\n  d: z\n";
     let decoded = decode(body, MediaType::Yaml).unwrap();

@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::{Form, Registry, Subject};
-use crate::decode::Decoded;
+use crate::apply::{Owners, take_given};
+use crate::decode::{Decoded, MediaType, decode};
 use crate::error::{Error, Result};
 use crate::kinds::Kind;
 use crate::object::{meta, meta_mut, set_meta};
@@ -12,19 +14,21 @@ use crate::request::WriteOptions;
 use crate::schema::{CheckError, Fault};
 
 /// What an object is to become.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Proposal {
     pub(crate) object: Value,
     pub(crate) duplicates: Vec<String>,
     /// The patch that made it, if one did.
     pub(crate) patch: Option<Bytes>,
+    /// What the client says about owners, if that is not in the object.
+    pub(crate) given: Option<Box<RawValue>>,
     /// Who then owns its fields, if that is decided: the text of its `managedFields`.
     pub(crate) owners: Option<String>,
 }
 
 impl From<Value> for Proposal {
     fn from(object: Value) -> Self {
-        Self { object, duplicates: Vec::new(), patch: None, owners: None }
+        Self { object, duplicates: Vec::new(), patch: None, given: None, owners: None }
     }
 }
 
@@ -61,6 +65,17 @@ impl Registry {
 }
 
 impl Proposal {
+    /// Takes out what the client says about owners, unless that is `known`.
+    pub(super) fn take_given(&mut self, known: &str) -> Result<Option<Owners>> {
+        if let Some(given) = self.given.take().filter(|given| given.get() != known) {
+            let given = decode(given.get().as_bytes(), MediaType::Json).map_err(Error::bad_request)?;
+            self.duplicates
+                .extend(given.duplicates.iter().map(|path| format!("metadata.managedFields{path}")));
+            set_meta(&mut self.object, "managedFields", given.value);
+        }
+        Ok(take_given(&mut self.object, known))
+    }
+
     /// Checks what an object is to become against its kind's schema. What is malformed in the store already, and is proposed again, is
     /// taken out: whoever removes a finalizer need not know what is wrong with the rest.
     pub(super) fn shape(self, kind: &Kind, current: Value, options: &WriteOptions) -> Result<Shaped> {

@@ -5,8 +5,7 @@ use super::inherit::inherit;
 use super::shape::{Shaped, address};
 use super::{Form, Proposal, Registry, Stored, Subject, Written};
 use crate::admission::{Operation, Review};
-use crate::apply::{Live, settled, take_given};
-use crate::decode::Decoded;
+use crate::apply::{Live, settled};
 use crate::error::{Error, Result};
 use crate::kinds::Part;
 use crate::object::{clear_meta, given_version, meta};
@@ -22,17 +21,18 @@ impl Registry {
         &self,
         subject: &Subject,
         part: Part,
-        body: Decoded,
+        body: impl Into<Proposal>,
         options: &WriteOptions,
     ) -> Result<Written> {
-        let version = given_version(&body.value).map(str::to_owned);
+        let body: Proposal = body.into();
+        let version = given_version(&body.object).map(str::to_owned);
         let is_seen = |near: &Stored| version.as_ref().is_none_or(|seen| *seen == near.revision.to_string());
         let near = self.near(subject, options.dry_run).filter(is_seen);
         // Who insists on a version is told when somebody else was faster, so that only the others' bodies are copied.
         let mut body = Some(body);
         let make = |_: &Live| {
             let body = if version.is_some() { body.take() } else { body.clone() };
-            body.map(Proposal::from).ok_or_else(|| Error::modified(subject.target()))
+            body.ok_or_else(|| Error::modified(subject.target()))
         };
         self.change_from(near, subject, part, options, make).await
     }
@@ -104,7 +104,7 @@ impl Registry {
         mut proposal: Proposal,
     ) -> Result<Option<Written>> {
         let kind = &subject.kind;
-        let (decided, given) = (proposal.owners.take(), take_given(&mut proposal.object, &owners));
+        let (decided, given) = (proposal.owners.take(), proposal.take_given(&owners)?);
         let Shaped { mut object, current, mut warnings } = proposal.shape(kind, current, options)?;
         address(subject, &mut object)?;
         // Some defaults follow the name.
@@ -115,11 +115,13 @@ impl Registry {
             Some(decided) => settled(decided, owners, (&current, &object)),
             None => self.next_owners(subject, part, options, (owners, given), (&current, &object)).await,
         };
+        self.abreast.wait().await;
         let review = Review::new(Operation::Update, subject, options.dry_run);
         self.admit(&review, &mut object, Some(&current)).await?;
         self.dropped.apply(&kind.schema, &mut object, Some(&current));
         part.prepare(kind, &mut object, &current);
         Form::of(kind).invalid(&subject.name, part.validate(kind, &object, &current))?;
+        self.abreast.wait().await;
         self.check(&review, Some(&object), Some(&current)).await?;
         warnings.extend(self.advice(&review, &object, Some(&current)).await?);
         if part == Part::Whole {

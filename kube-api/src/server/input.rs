@@ -7,7 +7,7 @@ use crate::admission::notes;
 use crate::decode::{self, Decoded, MediaType};
 use crate::error::{Error, Result};
 use crate::kinds::Kind;
-use crate::registry::PatchType;
+use crate::registry::{PatchType, Proposal};
 use crate::request::{DeleteOptions, Offer};
 use crate::schema::{self, FieldValidation};
 
@@ -27,7 +27,16 @@ pub(super) fn parse(call: &Call, body: &Bytes) -> Result<Decoded> {
     decoded(call, call.offer, body)
 }
 
-/// The same for one that may be in any of the formats that are offered.
+/// The same for an object that takes the place of another. Where a key comes twice, only reading all of it tells what is left.
+pub(super) fn replacement(call: &Call, body: &Bytes) -> Result<Proposal> {
+    let is_json = MediaType::from_content_type(call.content_type()) == Some(MediaType::Json);
+    match is_json.then(|| decode::parted(body)) {
+        Some(Ok((object, given))) if object.duplicates.is_empty() => Ok(Proposal { given, ..object.into() }),
+        _ => parse(call, body).map(Proposal::from),
+    }
+}
+
+/// The value of a body that may be in any of the formats that are offered.
 fn decoded(call: &Call, offer: Offer, body: &Bytes) -> Result<Decoded> {
     let media = MediaType::from_content_type(call.content_type()).filter(|media| match media {
         MediaType::Protobuf => offer.protobuf,

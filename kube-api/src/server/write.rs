@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Inner;
 use super::call::Call;
-use super::input::{parse, patch_type};
+use super::input::{parse, patch_type, replacement};
 use crate::admission::notes;
 use crate::auth::{Attributes, Question};
 use crate::decode::Decoded;
@@ -119,12 +119,12 @@ impl Inner {
         body: &Bytes,
     ) -> Result<Written> {
         let options = options(call)?;
-        let body = parse(call, body)?;
+        let proposal = replacement(call, body)?;
         let creates = subject.kind.strategy.lifecycle().create_on_update;
-        if !creates || part != Part::Whole || given_version(&body.value).is_some() {
-            return self.registry.update(subject, part, body, &options).await;
+        if !creates || part != Part::Whole || given_version(&proposal.object).is_some() {
+            return self.registry.update(subject, part, proposal, &options).await;
         }
-        Box::pin(self.put(call, subject, &Edit::Replace(body), &options)).await
+        Box::pin(self.put(call, subject, &Edit::Replace(parse(call, body)?), &options)).await
     }
 
     /// Changes an object, or creates it if that is allowed, too.

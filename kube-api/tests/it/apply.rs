@@ -206,6 +206,23 @@ async fn owners_are_cleared_and_kept_as_clients_expect() {
     assert_eq!(admin.put(&format!("{MAPS}/a"), unaware).await.code, 400);
 }
 
+#[tokio::test]
+async fn a_replacement_may_name_other_owners_and_is_told_what_it_says_twice() {
+    let (admin, target) = (admin().await, format!("{MAPS}/a?fieldValidation=Strict"));
+    let text =
+        apply(&admin, &format!("{MAPS}/a?fieldManager=one"), &map(json!({"k": "1"}))).await.ok().to_string();
+    let put =
+        |from: &str, to: &str| admin.call(Method::PUT, &target, "application/json", text.replace(from, to));
+    for (field, path) in
+        [("\"managedFields\":", "managedFields"), ("\"manager\":", "managedFields[0].manager")]
+    {
+        let refused = put(field, &format!("{field}null,{field}")).await.json();
+        let message = refused["message"].as_str().unwrap();
+        assert!(message.ends_with(&format!("duplicate field \"metadata.{path}\"")), "{message}");
+    }
+    check(&put("\"one\"", "\"two\"").await.ok(), &[("two Apply", json!({"f:data": {"f:k": {}}}))]);
+}
+
 /// Lets everybody change everything, and nobody create anything.
 #[derive(Debug)]
 struct NothingNew;
