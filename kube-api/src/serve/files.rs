@@ -22,11 +22,8 @@ pub struct TlsFiles {
     pub client_ca: PathBuf,
     /// The authority of front proxies. Default: there are none.
     pub proxies_ca: Option<PathBuf>,
-    /// Whether clients have to speak TLS 1.3. Default: no, 1.2 will do.
-    pub only_newest: bool,
-    /// The cipher suites that clients of TLS 1.2 may use, by the names of their registry (`TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256`). Default: all
-    /// that are safe; others never are used.
-    pub cipher_suites: Vec<String>,
+    /// What clients may use. Default: all that is safe.
+    pub limits: TlsLimits,
 }
 
 /// What the files said last, with those that are there.
@@ -54,7 +51,7 @@ impl TlsFiles {
         client_ca: impl Into<PathBuf>,
     ) -> Self {
         let (certificate, key, client_ca) = (certificate.into(), key.into(), client_ca.into());
-        Self { certificate, key, client_ca, proxies_ca: None, only_newest: false, cipher_suites: Vec::new() }
+        Self { certificate, key, client_ca, proxies_ca: None, limits: TlsLimits::default() }
     }
 
     /// Reads the files, and from now on again whenever they change: `config` gets the front proxies and the TLS of each moment, the caller
@@ -82,13 +79,12 @@ impl TlsFiles {
         let [cert_pem, key_pem, client_ca, proxies_ca] = texts.clone();
         let (identity, client_ca) = (Identity { cert_pem: cert_pem?, key_pem: key_pem? }, client_ca?);
         let proxies_ca = proxies_ca?;
-        let limits = TlsLimits { only_newest: self.only_newest, cipher_suites: self.cipher_suites.clone() };
         let made = || -> Result<Served, TlsError> {
             if self.proxies_ca.is_none() {
-                return Ok((limits.config(&identity, &client_ca)?, None));
+                return Ok((self.limits.config(&identity, &client_ca)?, None));
             }
             let proxies = FrontProxies::new(&proxies_ca, &client_ca)?;
-            Ok((limits.config(&identity, &proxies.authorities())?, Some(proxies)))
+            Ok((self.limits.config(&identity, &proxies.authorities())?, Some(proxies)))
         };
         made().map_err(|error| {
             let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));

@@ -45,7 +45,8 @@ static NEWEST: &[&SupportedProtocolVersion] = &[&TLS13];
 pub struct TlsLimits {
     /// TLS 1.3 alone. Default: 1.2 will do.
     pub only_newest: bool,
-    /// Names of cipher suites for TLS 1.2. Default: none, which allows all that are safe.
+    /// Cipher suites for TLS 1.2, as their registry names them (`TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256`). Default: none, which allows all
+    /// that are safe; others never are used.
     pub cipher_suites: Vec<String>,
 }
 

@@ -238,8 +238,7 @@ impl Flags {
         }
         let mut files = TlsFiles::new(&self.tls_cert_file, &self.tls_private_key_file, &self.client_ca_file);
         files.proxies_ca.clone_from(&self.requestheader_client_ca_file);
-        let limits = self.tls.limits();
-        (files.only_newest, files.cipher_suites) = (limits.only_newest, limits.cipher_suites);
+        files.limits = self.tls.limits();
         let tls = files.follow(&mut config)?;
         Ok((config, tls))
     }
