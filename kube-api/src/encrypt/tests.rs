@@ -229,3 +229,16 @@ async fn a_file_that_changes_takes_effect_if_it_makes_sense() {
     store.put(KEY, OBJECT).await.unwrap();
     assert!(raw(&plain, KEY).await.starts_with(b"k8s:enc:aesgcm:v1:key2:"));
 }
+
+#[tokio::test]
+async fn keys_are_listed_without_the_key_to_their_values() {
+    let plain = Arc::new(MemoryStore::new());
+    over(&plain, &[keys("aesgcm", &[("key1", A)])]).await.put(KEY, OBJECT).await.unwrap();
+    let other = over(&plain, &[keys("aesgcm", &[("key1", B)])]).await;
+    let request = kube_store::RangeRequest::key(KEY).keys_only();
+    let found = kube_store::Store::range(&other, request).await.unwrap().kvs;
+    assert_eq!(
+        found.iter().map(|kv| (&kv.key[..], kv.value.len())).collect::<Vec<_>>(),
+        [(KEY.as_bytes(), 0)]
+    );
+}

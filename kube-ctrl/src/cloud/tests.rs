@@ -60,6 +60,10 @@ fn a_node_goes_with_its_machine() {
     check(marked, Machine::Runs, &[json!({"taints": []})]);
     let gone = "Deleting node n because it does not exist in the cloud provider";
     check(json!({}), Machine::Gone, &[json!(gone), json!("n")]);
+    let last =
+        lifecycle::steps(&lifecycle::View { node: node("n", json!({})), machine: Machine::Gone }, now).pop();
+    let Some(Action::Delete(delete)) = last else { panic!("{last:?}") };
+    assert_eq!(delete.announce.unwrap().failed, ("DeletingNodeFailed", "Failed deleting node n: ".into()));
 }
 
 #[test]

@@ -131,6 +131,19 @@ mod tests {
     }
 
     #[test]
+    fn periods_and_limits_reach_the_controllers() {
+        let told = |config: Config| {
+            let periods =
+                [config.node_startup_grace, config.legacy_token_period].map(|period| period.as_secs());
+            (periods, config.max_mirrored_endpoints, config.force_detach_after)
+        };
+        assert_eq!(told(config("").unwrap()), told(Config::default()));
+        let flags = "--node-startup-grace-period=7s --legacy-service-account-token-clean-up-period=1h
+            --mirroring-max-endpoints-per-subset=9 --disable-force-detach-on-timeout";
+        assert_eq!(told(config(flags).unwrap()), ([7, 3600], 9, None));
+    }
+
+    #[test]
     fn autoscalers_are_tuned() {
         let tuned =
             |flags: &str| config(&format!("--kubeconfig=k --horizontal-pod-autoscaler-{flags}")).unwrap();
