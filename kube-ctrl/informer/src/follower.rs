@@ -91,8 +91,9 @@ impl Follower {
                 tokio::task::coop::consume_budget().await;
                 return Told::There(object);
             }
-            (self.text, self.page) = Default::default();
-            match self.advance().await {
+            self.page = Default::default();
+            let spent = std::mem::take(&mut self.text);
+            match self.advance(spent).await {
                 Ok(Some(told)) => return told,
                 Ok(None) => {}
                 Err(stop) => {
@@ -104,7 +105,10 @@ impl Follower {
         }
     }
 
-    async fn advance(&mut self) -> Result<Option<Told>, Stop> {
+    /// Goes on after a text that has been read.
+    async fn advance(&mut self, spent: String) -> Result<Option<Told>, Stop> {
+        // Fresh memory costs more than reading does, so that two pages take turns. A watch may be silent for long, and holds nothing.
+        let room = Some(spent).filter(|_| matches!(self.place, Place::Listing(Some(_)))).unwrap_or_default();
         match &mut self.place {
             Place::Nowhere => {
                 self.place = Place::Listing(None);
@@ -112,7 +116,7 @@ impl Follower {
             }
             Place::Listing(token) => {
                 let token = token.clone();
-                self.turn_page(token).await.map(|()| None)
+                self.turn_page(token, room.into_bytes()).await.map(|()| None)
             }
             Place::Listed(version) => {
                 let version = std::mem::take(version);
@@ -135,18 +139,22 @@ impl Follower {
         }
     }
 
-    async fn turn_page(&mut self, token: Option<String>) -> Result<(), Stop> {
+    async fn turn_page(&mut self, token: Option<String>, mut room: Vec<u8>) -> Result<(), Stop> {
         self.pace.begin().await;
         self.text = match self.ahead.take() {
             Some(ahead) => ahead.await.map_err(|_| Stop::Silent)??,
-            None => Box::pin(self.source.clone().page(token.clone(), self.in_one, 0)).await?,
+            None => Box::pin(self.source.clone().page(token.clone(), self.in_one, Vec::new())).await?,
         };
         let Page { kind, metadata, items } = Page::of(&self.text)?;
         self.complaints.page(&kind, token.is_none());
         (self.page, self.absent) = (items.into_iter(), false);
         self.place = match metadata.r#continue.filter(|token| !token.is_empty()) {
             Some(token) => {
-                let next = self.source.clone().page(Some(token.clone()), self.in_one, self.text.len());
+                room.clear();
+                if room.capacity() < self.text.len() {
+                    room = Vec::with_capacity(self.text.len() + self.text.len() / 8);
+                }
+                let next = self.source.clone().page(Some(token.clone()), self.in_one, room);
                 self.ahead = Some(AbortOnDropHandle::new(tokio::spawn(next)));
                 Place::Listing(Some(token))
             }

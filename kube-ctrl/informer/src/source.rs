@@ -102,9 +102,14 @@ impl Source {
         fastrand::Rng::with_seed(hasher.finish())
     }
 
-    /// The page of a list that a token stands for, `None` for the first one; `all` asks for everything in one page. It is likely
-    /// to have about `size` bytes.
-    pub(crate) async fn page(self, token: Option<String>, all: bool, size: usize) -> Result<String, Stop> {
+    /// The page of a list that a token stands for, `None` for the first one; `all` asks for everything in one page. It is read
+    /// into `text`, which is empty.
+    pub(crate) async fn page(
+        self,
+        token: Option<String>,
+        all: bool,
+        mut text: Vec<u8>,
+    ) -> Result<String, Stop> {
         let params = ListParams {
             label_selector: self.labels.clone(),
             field_selector: self.fields.clone(),
@@ -116,7 +121,6 @@ impl Source {
         // The client's own decoding would log the whole answer where it fails, with the secrets in it, and its text is a second copy.
         let answer = async {
             let body = self.client.request_stream(request.map_err(kube::Error::BuildRequest)?).await?;
-            let mut text = Vec::with_capacity(size + size / 8);
             futures::io::copy_buf(body, &mut text).await.map_err(kube::Error::ReadEvents)?;
             String::from_utf8(text).map_err(kube::Error::FromUtf8)
         };
