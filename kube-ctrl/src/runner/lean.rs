@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec, PodStatus};
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
 use kube_ctrl_informer::Sieve::{self, Mentioning, Nothing, Within};
 use kube_ctrl_informer::{ReadError, decode, decode_metadata};
+use memchr::memmem;
 use serde::de::DeserializeOwned;
 use std::any::{Any, TypeId};
 
@@ -95,17 +96,13 @@ fn status(status: &mut PodStatus) {
 
 /// Whether a pod stays, and its containers run as they were started: nobody asks about them then. In doubt it is not so.
 fn is_quiet(pod: &str) -> bool {
-    // One rare letter of `restartCount` is found much faster than the word.
-    let has_restarted = || {
-        pod.match_indices('C')
-            .any(|(at, _)| pod[at..].strip_prefix("Count\":").is_some_and(|count| !count.starts_with('0')))
+    let after = |word: &'static str| {
+        memmem::find_iter(pod.as_bytes(), word).map(move |at| pod.get(at + word.len()..).unwrap_or_default())
     };
-    // Quotas count what the containers of a resized pod still hold.
-    let is_changed =
-        || pod.split_once("\"generation\":").is_some_and(|(_, number)| !number.starts_with("1,"));
-    !["deletionTimestamp", "terminated", "waiting"].iter().any(|word| pod.contains(word))
-        && !has_restarted()
-        && !is_changed()
+    ["deletionTimestamp", "terminated", "waiting"].iter().all(|word| after(word).next().is_none())
+        && after("restartCount\":").all(|count| count.starts_with('0'))
+        // Quotas count what the containers of a resized pod still hold.
+        && after("\"generation\":").next().is_none_or(|number| number.starts_with("1,"))
 }
 
 #[cfg(test)]
