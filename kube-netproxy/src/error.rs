@@ -14,12 +14,6 @@ pub enum Error {
         /// Why its value cannot be used.
         reason: String,
     },
-    /// A configuration document cannot be used; correct it and start again.
-    #[error("{reason}")]
-    Settings {
-        /// Everything that is wrong with it.
-        reason: String,
-    },
     /// The process may not change the host's packet filter; use another dataplane or more privileges.
     #[error("not permitted to {action}")]
     Denied {
@@ -62,15 +56,21 @@ pub enum Error {
         /// The bound.
         limit: usize,
     },
+    /// The component was stopped.
+    #[error("stopped")]
+    Stopped,
+    /// A configuration document cannot be used; correct it and start again.
+    #[error("{reason}")]
+    Settings {
+        /// Everything that is wrong with it.
+        reason: String,
+    },
     /// Something has not come in time; trying again later may succeed.
     #[error("{what} are not in force in time")]
     Unready {
         /// What was waited for.
         what: &'static str,
     },
-    /// The component was stopped.
-    #[error("stopped")]
-    Stopped,
 }
 
 /// Shorthand for results of this crate.

@@ -47,6 +47,10 @@ pub struct ServeConfig {
     pub client_ca: Option<watch::Receiver<Arc<str>>>,
 }
 
+// What its channels hold is replaced as a whole, so that no panic leaves half of it.
+impl std::panic::UnwindSafe for ServeConfig {}
+impl std::panic::RefUnwindSafe for ServeConfig {}
+
 impl Default for ServeConfig {
     fn default() -> Self {
         Self {

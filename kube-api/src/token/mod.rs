@@ -71,6 +71,10 @@ pub struct Signer {
     issuer: String,
 }
 
+// Signing changes nothing.
+impl std::panic::UnwindSafe for Signer {}
+impl std::panic::RefUnwindSafe for Signer {}
+
 impl fmt::Debug for Signer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let id = self.public.id();

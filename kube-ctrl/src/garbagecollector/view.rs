@@ -15,6 +15,10 @@ pub(super) const DEPENDENTS_OF: &str = "dependents of ";
 #[derive(Clone, Debug)]
 pub struct View(pub(super) Vec<Case>);
 
+// Its objects are only read.
+impl std::panic::UnwindSafe for View {}
+impl std::panic::RefUnwindSafe for View {}
+
 /// The situation of one object.
 #[derive(Clone, Debug)]
 pub(super) enum Case {

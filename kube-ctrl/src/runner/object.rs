@@ -98,6 +98,10 @@ impl<K: Kind> Erased for K {
 #[derive(Clone)]
 pub struct Other(Arc<dyn Erased>);
 
+// The object is only read.
+impl std::panic::UnwindSafe for Other {}
+impl std::panic::RefUnwindSafe for Other {}
+
 impl Debug for Other {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

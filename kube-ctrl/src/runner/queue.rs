@@ -29,6 +29,9 @@ pub struct Queue {
     counted: Counted,
 }
 
+// All that it shares with others are counts.
+impl std::panic::UnwindSafe for Queue {}
+
 #[derive(Debug, Default)]
 struct State {
     ready: VecDeque<Key>,
