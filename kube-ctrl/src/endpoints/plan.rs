@@ -38,16 +38,18 @@ pub(super) fn plan(view: &View) -> Plan {
     }
     endpoints.metadata.annotations = Some(annotations).filter(|annotations| !annotations.is_empty());
     endpoints.subsets = Some(subsets).filter(|subsets| !subsets.is_empty());
-    match known {
-        None => Plan::of(vec![Action::Create(endpoints.into(), Some(Box::new(announce(service))))]),
-        Some(known) if is_same(known, &endpoints) => Plan::nothing(),
-        Some(_) => Plan::of(vec![Action::Update(endpoints.into())]),
-    }
-}
-
-fn announce(service: &Service) -> Announce {
-    let failed = format!("Failed to create endpoint for service {}: ", Key::of(service));
-    Announce { about: reference(service), done: None, failed: ("FailedToCreateEndpoint", failed.into()) }
+    let (write, reason, what) = match known {
+        None => {
+            (Action::Create(endpoints.into(), None), "FailedToCreateEndpoint", "create endpoint for service")
+        }
+        Some(known) if is_same(known, &endpoints) => return Plan::nothing(),
+        Some(_) => (Action::Update(endpoints.into()), "FailedToUpdateEndpoint", "update endpoint"),
+    };
+    let failed = (reason, format!("Failed to {what} {}: ", Key::of(service.as_ref())).into());
+    Plan::of(vec![Action::Announced(
+        write.into(),
+        Announce { about: reference(service.as_ref()), done: None, failed }.into(),
+    )])
 }
 
 pub(super) fn is_ours(endpoints: &Endpoints) -> bool {

@@ -23,7 +23,8 @@ fn pod(name: &str, ip: &str, ready: bool) -> Arc<Pod> {
 }
 
 fn written(view: &View) -> Option<Endpoints> {
-    match plan(view).actions.into_iter().next()? {
+    let Action::Announced(write, _) = plan(view).actions.into_iter().next()? else { panic!("{view:?}") };
+    match *write {
         Action::Create(Object::Endpoints(endpoints), _) | Action::Update(Object::Endpoints(endpoints)) => {
             Some(*endpoints)
         }

@@ -42,7 +42,10 @@ pub(super) fn plan(view: &View) -> Plan {
         actions.extend(news.filter(|_| !writes.is_empty()).map(Action::from));
         actions.extend(writes);
     }
-    Plan::of(if actions.is_empty() { actions } else { vec![Action::Together(actions)] })
+    if actions.is_empty() {
+        return Plan::nothing();
+    }
+    Plan::of(vec![Action::Announced(Action::Together(actions).into(), failures(&view.service).into())])
 }
 
 fn address_types(service: &Service) -> Vec<&'static str> {
@@ -233,7 +236,7 @@ fn create(view: &View, address_type: &str, endpoints: Vec<Endpoint>, ports: Vec<
         ..ObjectMeta::default()
     };
     let slice = EndpointSlice { metadata, address_type: address_type.into(), endpoints, ports: Some(ports) };
-    Action::Create(slice.into(), Some(Box::new(failures(service))))
+    Action::Create(slice.into(), None)
 }
 
 /// Creating and changing slices is daily business; only failures are told.

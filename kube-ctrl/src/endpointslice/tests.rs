@@ -45,9 +45,9 @@ fn view(service: Arc<Service>, pods: Vec<Arc<Pod>>, slices: Vec<Arc<EndpointSlic
 }
 
 fn writes(view: &View) -> Vec<Action> {
-    match plan(view).actions.into_iter().next() {
-        Some(Action::Together(actions)) => actions,
-        None => Vec::new(),
+    let Some(Action::Announced(writes, _)) = plan(view).actions.pop() else { return Vec::new() };
+    match *writes {
+        Action::Together(actions) => actions,
         other => panic!("{other:?}"),
     }
 }

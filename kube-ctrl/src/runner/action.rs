@@ -39,6 +39,8 @@ pub enum Action {
     InOrder(Vec<Action>),
     /// Runs all steps at once; the first failure is reported after all have ended.
     Together(Vec<Action>),
+    /// Runs a step, of whose failure an event tells. A conflict is not worth one: the next plan has the newer object.
+    Announced(Box<Action>, Box<Announce>),
 }
 
 /// A JSON merge patch.

@@ -78,6 +78,11 @@ impl Executor {
                 Action::InOrder(actions) => self.run(actions).await,
                 Action::SlowStart(actions) => self.slow_start(actions).await,
                 Action::Together(actions) => self.together(actions).await,
+                Action::Announced(step, announce) => self.act(*step).await.inspect_err(|error| {
+                    if !matches!(error, Error::Conflict(_) | Error::Terminating(_)) {
+                        self.announce(Some(*announce), Err(error));
+                    }
+                }),
             }
         }
         .boxed()

@@ -49,6 +49,7 @@ impl Steps {
             Action::SlowStart(all) | Action::InOrder(all) | Action::Together(all) => {
                 all.iter().for_each(|action| self.add(action));
             }
+            Action::Announced(step, _) => self.add(step),
             Action::Event(_) => {}
             _ => self.changed += 1,
         }

@@ -2,6 +2,7 @@
 
 mod batch;
 mod replicas;
+mod services;
 
 use super::cluster::{Cluster, Server};
 use http::Request;
@@ -15,6 +16,9 @@ fn path(place: &str) -> String {
         "deployments" | "replicasets" | "statefulsets" | "daemonsets" => "apis/apps",
         "jobs" | "cronjobs" => "apis/batch",
         "poddisruptionbudgets" => "apis/policy",
+        "validatingadmissionpolicies" | "validatingadmissionpolicybindings" => {
+            return format!("/apis/admissionregistration.k8s.io/v1/{place}");
+        }
         _ => "api",
     };
     format!("/{group}/v1/namespaces/default/{place}")
