@@ -15,6 +15,8 @@ const BURST: f64 = 25.0;
 const REFILL: f64 = 300.0;
 /// A series ends when its event has not been seen for so long.
 const SERIES_FOR: SignedDuration = SignedDuration::from_mins(6);
+/// Those who tell events name them after times that are up to so many nanoseconds apart.
+const APART: u64 = 100_000;
 
 /// How one event is to be written.
 #[derive(Clone, Debug, PartialEq)]
@@ -90,8 +92,9 @@ impl Memory {
         let entry = match seen.take().filter(|seen| now.duration_since(seen.last) < lifetime) {
             Some(known) => Entry { count: known.count.saturating_add(1), last: now, ..known },
             None => {
-                // Two events of one nanosecond, as a coarse clock may give them, still need two names.
-                self.named = now.as_nanosecond().max(self.named + 1);
+                // Two events of one nanosecond, as a coarse clock may give them, still need two names, also where two tell them.
+                let apart = number(&(&happening.component, &happening.instance)) % APART;
+                self.named = (now.as_nanosecond() + i128::from(apart)).max(self.named + 1);
                 let about = happening.about.name.as_deref().unwrap_or_default();
                 let name = format!("{about}.{:x}", self.named);
                 Entry { name, count: 1, first: now, last: now, combined: false }

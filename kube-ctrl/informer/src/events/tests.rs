@@ -35,11 +35,20 @@ fn at(second: i64) -> Timestamp {
 fn the_same_event_is_counted_up() {
     let mut memory = Memory::default();
     let first = memory.count(&happening("no"), at(1)).unwrap();
-    assert_eq!((first.name.as_str(), first.count), ("web.3b9aca00", 1));
+    assert!(first.name.starts_with("web.3b9") && first.count == 1, "{first:?}");
     let second = memory.count(&happening("no"), at(9)).unwrap();
     assert_eq!(second, Entry { count: 2, last: at(9), ..first.clone() });
     let other = memory.count(&happening("not yet"), at(1)).unwrap();
-    assert_eq!((other.name.as_str(), other.count), ("web.3b9aca01", 1), "a name of its own");
+    assert!(other.name > first.name && other.count == 1, "a name of its own: {other:?}");
+}
+
+#[test]
+fn two_who_tell_of_one_object_at_once_name_their_events_differently() {
+    let name = |component| {
+        let happening = Happening::new(component, about("web"), Severity::Warning, "Failed", "no");
+        Memory::default().count(&happening, at(1)).unwrap().name
+    };
+    assert_ne!(name("endpoint-controller"), name("endpoint-slice-controller"));
 }
 
 #[test]
@@ -104,12 +113,12 @@ async fn what_has_expired_is_written_anew() {
     log.write(&happening("no")).await.unwrap();
     let series = EventLog::in_series(client, clock);
     series.write(&happening("x".repeat(2000))).await.unwrap();
-    let asked = asked.lock();
+    let (asked, name) = (asked.lock(), Memory::default().count(&happening("no"), at(1)).unwrap().name);
     assert_eq!(
         asked[..3],
         [
             "POST /api/v1/namespaces/ns/events \"no\" 1",
-            "PATCH /api/v1/namespaces/ns/events/web.3b9aca00 2",
+            &format!("PATCH /api/v1/namespaces/ns/events/{name} 2"),
             "POST /api/v1/namespaces/ns/events \"no\" 2",
         ]
     );
