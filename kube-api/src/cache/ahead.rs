@@ -42,9 +42,18 @@ impl Ahead {
             self.bytes = self.bytes.saturating_sub(size(&key, before.as_ref()));
         }
         if self.bytes > BUDGET {
-            let last = self.order.last_key_value().map_or(0, |(revision, _)| *revision);
-            *self = Self { missed: last.max(self.missed), ..Self::default() };
+            self.forget(self.last());
         }
+    }
+
+    /// The newest revision that is waited for.
+    pub(super) fn last(&self) -> Revision {
+        self.order.last_key_value().map_or(0, |(revision, _)| *revision).max(self.missed)
+    }
+
+    /// Knows of no write any more, and of all from a revision on.
+    pub(super) fn forget(&mut self, missed: Revision) {
+        *self = Self { missed, ..Self::default() };
     }
 
     /// The watch has brought everything up to this revision.

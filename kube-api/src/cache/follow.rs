@@ -6,9 +6,9 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{StreamExt, TryFutureExt};
 use kube_store::{
-    EventKind, KeyValue, RangeContent, RangeRequest, Revision, StoreExt, WatchRequest, WatchResponse,
+    EventKind, KeyValue, RangeContent, RangeRequest, RangeResponse, Revision, WatchRequest, WatchResponse,
     WatchStream,
 };
 use tokio::time::Instant;
@@ -67,12 +67,22 @@ impl Shared {
         WatchRequest::prefix(self.prefix.clone()).with_progress()
     }
 
+    /// Reads from the store. One that is behind what this server has written was restored from a backup, and those writes are gone.
+    async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
+        let written = self.state.lock().ahead.last();
+        let range = self.store.range(request).await?;
+        if range.revision < written {
+            self.state.lock().ahead.forget(range.revision);
+        }
+        Ok(range)
+    }
+
     /// Goes on where the last watch ended, so that no client has to list again. `None`: the store has forgotten that revision, or had other
     /// objects then, as one that was restored from a backup.
     async fn resume(&self, revision: Revision) -> Result<Option<WatchStream>> {
         let all = RangeRequest::prefix(self.prefix.clone());
         let then = RangeRequest { revision: Some(revision), content: RangeContent::KeysOnly, ..all };
-        match self.store.range(then).await.map_err(Error::from) {
+        match self.range(then).await {
             Ok(then) if self.state.lock().has_just(&then.kvs) => {
                 let stream = self.store.watch(self.watching().from_revision(revision + 1)).await?;
                 self.state.lock().follow();
@@ -86,8 +96,9 @@ impl Shared {
     /// Begins anew: a watch, and the revision of the list.
     async fn list(&self) -> Result<(WatchStream, Revision)> {
         // Both at once, since a start waits for many of them: what the list has already is skipped in the watch.
-        let (list, watch) = (self.store.list(self.prefix.clone()), self.store.watch(self.watching()));
-        let (range, mut stream) = tokio::try_join!(list, watch)?;
+        let (list, watch) =
+            (self.range(RangeRequest::prefix(self.prefix.clone())), self.store.watch(self.watching()));
+        let (range, mut stream) = tokio::try_join!(list, watch.map_err(Error::from))?;
         if range.revision < stream.revision() {
             stream = self.store.watch(self.watching().from_revision(range.revision + 1)).await?;
         }

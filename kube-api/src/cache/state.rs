@@ -55,7 +55,7 @@ pub(crate) struct State {
     audience: Audience,
     /// How many of them wanted the last change.
     crowd: Arc<AtomicUsize>,
-    ahead: Ahead,
+    pub(super) ahead: Ahead,
     /// Whether a watch of the store brings what changes.
     is_followed: bool,
     has_ended: bool,
@@ -117,6 +117,7 @@ impl State {
     pub(super) fn may_have(&self, prefix: &[u8]) -> bool {
         let mut from = self.objects.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
         self.revision == 0
+            || !self.ahead.is_whole(self.revision)
             || self.ahead.touches(prefix)
             || from.next().is_some_and(|(key, _)| key.starts_with(prefix))
     }

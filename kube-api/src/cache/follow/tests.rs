@@ -104,3 +104,16 @@ async fn a_store_with_another_past_or_none_is_listed_again() {
         assert_eq!((cache.sizes().counts.lists, cache.sizes().revision), (2, revision), "{names}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn own_writes_outlive_a_lost_connection_unless_the_store_has_lost_them() {
+    for (names, is_there) in [("a", false), ("ab", false), ("abc", true)] {
+        let ((store, line, cache, _), other) = (cut_off().await, Arc::new(MemoryStore::new()));
+        cache.wrote("/x/c".into(), put(&store, "c").await, Some("{}".into()));
+        put(&other, names).await;
+        line.0.send_replace(Some(other));
+        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+        cache.wait_own().await.unwrap();
+        assert_eq!((cache.near(b"/x/c").is_some(), cache.may_have(b"/x/c")), (is_there, is_there), "{names}");
+    }
+}
