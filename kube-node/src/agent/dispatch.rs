@@ -26,10 +26,11 @@ use super::{
 use crate::{
     Result,
     pod::{
-        kept::{Kept, is_over},
+        kept::Kept,
         mirror::{is_mirror, is_static, with_status_of, without_source},
         names,
         observed::Ending,
+        phase::is_over,
     },
     seam::{ContainerFilter, RuntimeEvent, RuntimeEventKind, SandboxFilter},
     worker::{Admission, Context, Latest, News, Stage, serve},

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 
-use super::{ports, quantity, resources::request, spec::pod_ref};
+use super::{phase::is_over, ports, quantity, resources::request, spec::pod_ref};
 use crate::seam::PodRef;
 
 /// One version of a pod. Decoded it takes five times the room of its text, and most pods just run. Clones are one.
@@ -39,11 +39,6 @@ impl Outline {
             ports: ports::of(pod),
         }
     }
-}
-
-/// Whether nothing of a pod will run any more.
-pub(crate) fn is_over(pod: &Pod) -> bool {
-    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
 }
 
 impl Kept {

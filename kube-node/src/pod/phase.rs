@@ -1,5 +1,7 @@
 //! A pod's phase out of its containers.
 
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
+
 use super::{
     mirror::is_static,
     observed::{Busy, is_alive},
@@ -31,6 +33,16 @@ impl Phase {
 /// Whether a pod in this phase never runs again.
 pub(crate) fn is_final(phase: Phase) -> bool {
     matches!(phase, Phase::Succeeded | Phase::Failed)
+}
+
+/// Whether a status says so.
+pub(crate) fn says_over(status: &PodStatus) -> bool {
+    matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
+}
+
+/// Whether nothing of a pod will run any more.
+pub(crate) fn is_over(pod: &Pod) -> bool {
+    pod.status.as_ref().is_some_and(says_over)
 }
 
 /// Whether the API server already has a final phase for the pod.

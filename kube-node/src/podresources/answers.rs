@@ -13,7 +13,10 @@ use crate::{
     agent::PodTable,
     claims::{Claims, Device},
     devices::{Devices, View},
-    pod::spec::{Kind, containers, pod_ref},
+    pod::{
+        phase::is_over,
+        spec::{Kind, containers, pod_ref},
+    },
 };
 
 /// Where the answers come from.
@@ -27,11 +30,7 @@ pub(crate) struct Sources {
 impl Sources {
     /// The pods that are not over.
     pub(super) fn list(&self) -> Pods {
-        let is_active = |pod: &Arc<api::Pod>| {
-            let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-            !matches!(phase, Some("Succeeded" | "Failed"))
-        };
-        Pods { pods: self.pods.all().iter().filter(|pod| is_active(pod)).map(|pod| self.pod(pod)).collect() }
+        Pods { pods: self.pods.all().iter().filter(|pod| !is_over(pod)).map(|pod| self.pod(pod)).collect() }
     }
 
     pub(super) fn get(&self, request: &GetRequest) -> Result<GetAnswer> {

@@ -212,10 +212,8 @@ impl Worker {
             if self.done {
                 break;
             }
-            let packed = self.pack(&latest);
-            let cause = shutdown.run_until_cancelled(self.wait(&mut latest, &poke, wake)).await;
+            let cause = shutdown.run_until_cancelled(self.rest(&mut latest, &poke, wake)).await;
             let Some(cause) = cause.flatten() else { return };
-            packed.inspect(|pod| self.unpack(pod));
             look = self.take(cause);
         }
     }

@@ -23,7 +23,7 @@ use crate::{
     Clock, Result,
     config::{Config, Files},
     events::{Level, Recorder},
-    pod::{observed::Ending, pressure::is_critical, spec::pod_ref},
+    pod::{observed::Ending, phase::is_over, pressure::is_critical, spec::pod_ref},
 };
 
 pub(super) use readings::{Machine, Readings};
@@ -171,6 +171,5 @@ impl Evictor {
 
 /// Whether something of a pod may run, and goes on to.
 fn runs(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default();
-    !matches!(phase, "Succeeded" | "Failed") && pod.metadata.deletion_timestamp.is_none()
+    !is_over(pod) && pod.metadata.deletion_timestamp.is_none()
 }

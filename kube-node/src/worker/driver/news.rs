@@ -11,7 +11,7 @@ use crate::{
     pod::{
         conditions::RESIZING,
         mirror::{is_mirror, is_static, with_status_of},
-        phase::{is_final, phase},
+        phase::{is_final, phase, says_over},
         spec::{containers, pod_ref},
     },
     volumes::shows_pod,
@@ -98,7 +98,7 @@ impl Worker {
         if self.report_after.is_some_and(|at| at > now) {
             return false;
         }
-        let is_over = matches!(wanted.phase.as_deref(), Some("Succeeded" | "Failed"));
+        let is_over = says_over(wanted);
         self.reporting = true;
         self.reported_over.clone_from(&self.pod.metadata.resource_version);
         let subject = subject.clone();
@@ -129,8 +129,7 @@ impl Worker {
 /// Others may say that a pod is over, as when its node was taken for lost. Then it is, and what runs of it ends. Of a static pod the API server
 /// may only know how it ended before the machine was started again.
 fn believe_end(known: &Pod, own: &mut PodStatus) {
-    let is_over = |status: &PodStatus| matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
-    let told = known.status.as_ref().filter(|told| is_over(told) && !is_over(own) && !is_static(known));
+    let told = known.status.as_ref().filter(|told| says_over(told) && !says_over(own) && !is_static(known));
     if let Some(told) = told {
         own.phase.clone_from(&told.phase);
         own.reason.clone_from(&told.reason);

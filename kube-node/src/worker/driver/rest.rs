@@ -33,9 +33,21 @@ pub(super) enum Cause {
 }
 
 impl Worker {
-    /// Lets go of the decoded pod if nothing is under way and the API server knows all. Nothing but [`Self::wait`] may happen until
-    /// [`Self::unpack`] has it back.
-    pub(super) fn pack(&mut self, latest: &watch::Receiver<News>) -> Option<Kept> {
+    /// Waits for a cause to go on; `None`: nobody tells of the pod any more. A worker that is given up meanwhile may be without its pod.
+    pub(super) async fn rest(
+        &mut self,
+        latest: &mut watch::Receiver<News>,
+        poke: &Notify,
+        until: Instant,
+    ) -> Option<Cause> {
+        let packed = self.pack(latest);
+        let cause = self.wait(latest, poke, until).await?;
+        packed.inspect(|pod| self.unpack(pod));
+        Some(cause)
+    }
+
+    /// Lets go of the decoded pod if nothing is under way and the API server knows all.
+    fn pack(&mut self, latest: &watch::Receiver<News>) -> Option<Kept> {
         let Latest::Pod(kept) = latest.borrow().latest.clone() else { return None };
         if !self.ops.is_empty() || !Arc::ptr_eq(&self.pod, &self.known) || !kept.pack(&self.known) {
             return None;
@@ -46,13 +58,12 @@ impl Worker {
         Some(kept)
     }
 
-    pub(super) fn unpack(&mut self, kept: &Kept) {
+    fn unpack(&mut self, kept: &Kept) {
         self.known = kept.get();
         (self.pod, self.containers) = (Arc::clone(&self.known), Arc::new(containers(&self.known)));
     }
 
-    /// `None`: nobody tells of the pod any more.
-    pub(super) async fn wait(
+    async fn wait(
         &mut self,
         latest: &mut watch::Receiver<News>,
         poke: &Notify,
