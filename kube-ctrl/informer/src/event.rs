@@ -61,7 +61,8 @@ pub fn decode<K: DeserializeOwned>(text: &RawValue) -> Result<K, ReadError> {
     serde_json::from_str(text.get()).or_else(|error| {
         let mut object: Value = serde_json::from_str(text.get())?;
         set_times(&mut object);
-        serde_json::from_value(object).map_err(|_| error.into())
+        // Not from the value: that would compile a second reader for each kind.
+        serde_json::from_str(&object.to_string()).map_err(|_| error.into())
     })
 }
 

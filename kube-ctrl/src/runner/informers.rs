@@ -106,7 +106,8 @@ impl<K: Kind> Erased for Informer<K> {
     fn known(&self, target: &Target) -> Option<Value> {
         let object = self.get(&target.key)?;
         let is_meant = target.uid.is_empty() || object.meta().uid.as_deref() == Some(&target.uid);
-        is_meant.then(|| serde_json::to_value(object.as_ref()).ok()).flatten()
+        // By way of its text, since a writer of values for each kind is much to compile.
+        is_meant.then(|| serde_json::from_slice(&serde_json::to_vec(&*object).ok()?).ok()).flatten()
     }
 
     fn anything(&self) -> Arc<dyn Anything> {
