@@ -5,5 +5,6 @@ mod devices;
 mod gateways;
 mod identities;
 mod metrics;
+mod released;
 mod scheduler;
 mod server;
