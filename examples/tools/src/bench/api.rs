@@ -1,6 +1,7 @@
 //! The API server: alone in this process, or as a process beside a stock one.
 
 mod client;
+mod floor;
 mod inside;
 mod lists;
 mod objects;
@@ -18,18 +19,25 @@ use self::programs::Program;
 
 pub(crate) use inside::run;
 
-/// What to run beside a stock server.
+/// What to run where servers are processes.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// With a peer: only this workload (objects, list, watch, step, delay or start).
+    /// With a peer or a store: only this workload (objects, list, watch, step, delay or start).
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
-    /// With a peer: the store behind our server, such as `kube-store` [default: the peer's etcd].
+    /// The store behind our server, which is a process then: `kube-store` or `etcd` [default: the peer's etcd].
     #[arg(long, value_name = "PROGRAM")]
     store: Option<PathBuf>,
-    /// With a peer: pairs of runs, one of each side; one more is run first and not counted.
+    /// With a peer or a store: pairs of runs, one of each side; one more is run first and not counted.
     #[arg(long, default_value_t = 4, value_name = "N")]
     pairs: usize,
+}
+
+impl Options {
+    /// Whether our server is to run as a process also without a peer.
+    pub(crate) fn has_store(&self) -> bool {
+        self.store.is_some()
+    }
 }
 
 /// Runs the `kube-apiserver` beside this binary and the one in `peer_bin`, each over the `etcd` from there with an empty folder.
@@ -38,11 +46,11 @@ pub(crate) struct Options {
 ///
 /// # Errors
 /// If a server can't be started, or refuses a request.
-pub(crate) async fn beside(peer_bin: &Path, options: Options) -> Result<Vec<Compared>, Failure> {
-    let etcd = peer_bin.join("etcd");
-    let store = options.store.clone().unwrap_or_else(|| etcd.clone());
+pub(crate) async fn beside(peer_bin: Option<&Path>, options: Options) -> Result<Vec<Compared>, Failure> {
+    let store = options.store.clone().or_else(|| Some(peer_bin?.join("etcd"))).ok_or("there is no store")?;
     let ours = Program::ours(std::env::current_exe()?.with_file_name(programs::NAME), store);
-    let programs = [ours, Program::stock(peer_bin.join(programs::NAME), etcd)];
+    let stock = peer_bin.map(|folder| Program::stock(folder.join(programs::NAME), folder.join("etcd")));
+    let programs: Vec<_> = [ours].into_iter().chain(stock).collect();
     let load = std::thread::Builder::new().name("load".into()).spawn(move || {
         machine::pin(machine::LOAD)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -61,6 +69,7 @@ async fn all(programs: &[Program], options: &Options) -> Result<Vec<Compared>, F
         .await?;
     add(&mut done, "delay", watches::Watches { watchers: 16, writes: 500, lead: 0 }, programs, options)
         .await?;
+    add(&mut done, "delay", floor::Floor, programs, options).await?;
     add(&mut done, "start", starts::Starts, programs, options).await?;
     if done.is_empty() { Err("there is no workload of that name".into()) } else { Ok(done) }
 }

@@ -63,10 +63,10 @@ fn main() -> ExitCode {
             What::Store(options) => {
                 return print(&store::run(flags.peer_bin.as_deref(), options).await?);
             }
-            What::Api(options) => match flags.peer_bin.as_deref() {
-                Some(peer_bin) => return print(&api::beside(peer_bin, options).await?),
-                None => api::run().await?,
-            },
+            What::Api(options) if flags.peer_bin.is_some() || options.has_store() => {
+                return print(&api::beside(flags.peer_bin.as_deref(), options).await?);
+            }
+            What::Api(_) => api::run().await?,
             What::Sched { shape } => sched::run(flags.peer_bin.as_deref(), shape.as_deref()).await?,
             What::Ctrl(options) => ctrl::run(flags.peer_bin.as_deref(), &options).await?,
             What::Netproxy(options) => netproxy::run(flags.peer_bin.as_deref(), &options).await?,

@@ -54,6 +54,8 @@ impl Program {
 #[derive(Debug)]
 pub(super) struct Server {
     pub(super) client: Client,
+    /// Where its store answers.
+    pub(super) store: String,
     /// From its start until it was ready.
     pub(super) start: Duration,
     api: Child,
@@ -81,7 +83,7 @@ impl Server {
         let api = command(program, &store, address, pki.dir()).spawn();
         machine::pin(machine::LOAD)?;
         let api = api.map_err(|error| format!("{}: {error}", program.path.display()))?;
-        let mut server = Self { client, start: Duration::ZERO, api, etcd, _dir: dir };
+        let mut server = Self { client, store, start: Duration::ZERO, api, etcd, _dir: dir };
         while !server.is_ready().await {
             if started.elapsed() > PATIENCE || server.api.try_wait()?.is_some() {
                 return Err(format!("{} does not start", program.path.display()).into());
