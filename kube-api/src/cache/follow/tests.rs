@@ -117,3 +117,11 @@ async fn own_writes_outlive_a_lost_connection_unless_the_store_has_lost_them() {
         assert_eq!((cache.near(b"/x/c").is_some(), cache.may_have(b"/x/c")), (is_there, is_there), "{names}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn anything_may_be_there_after_a_write_that_was_too_large_to_keep() {
+    let (store, _line, cache, _) = cut_off().await;
+    assert!(!cache.may_have(b"/x/c"));
+    cache.wrote("/x/c".into(), put(&store, "c").await, Some(vec![0; 9 << 20].into()));
+    assert!(cache.may_have(b"/x/c"));
+}
