@@ -155,6 +155,7 @@ mod outbound;
 pub mod patch;
 mod pieces;
 pub mod pki;
+mod pointer;
 mod present;
 mod protobuf;
 mod registry;

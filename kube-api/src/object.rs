@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 
 use crate::dated::Dated;
 use crate::error::{Error, Result};
+use crate::pointer::Reach;
 
 const METADATA: &[u8] = b"\"metadata\":{";
 /// What stored objects begin with, in this order.
@@ -161,7 +162,7 @@ pub(crate) fn clear_meta(object: &mut Value, key: &str) {
 
 /// A copy of the labels.
 pub(crate) fn labels(object: &Value) -> Map<String, Value> {
-    object.pointer("/metadata/labels").and_then(Value::as_object).cloned().unwrap_or_default()
+    object.at("/metadata/labels").and_then(Value::as_object).cloned().unwrap_or_default()
 }
 
 /// Whether the object is being deleted.
@@ -175,25 +176,14 @@ pub(crate) fn meta_list<'v>(object: &'v Value, key: &str) -> Vec<&'v str> {
     list.into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
-/// As [`Value::pointer`], which allocates twice for each step.
-pub(crate) fn at<'v>(object: &'v Value, pointer: &str) -> Option<&'v Value> {
-    match pointer.strip_prefix('/').filter(|steps| !steps.contains('~')) {
-        Some(steps) => steps.split('/').try_fold(object, |value, step| match value {
-            Value::Array(items) => items.get(step.parse::<usize>().ok()?),
-            _ => value.get(step),
-        }),
-        None => object.pointer(pointer),
-    }
-}
-
 /// The list at a JSON pointer, empty when absent.
 pub(crate) fn list<'v>(object: &'v Value, pointer: &str) -> &'v [Value] {
-    at(object, pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    object.at(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 /// The text at a JSON pointer, empty when absent.
 pub(crate) fn text<'v>(object: &'v Value, pointer: &str) -> &'v str {
-    at(object, pointer).and_then(Value::as_str).unwrap_or_default()
+    object.at(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
 #[cfg(test)]

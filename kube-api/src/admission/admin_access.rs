@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::{Admission, Lookup, Operation, Review};
 use crate::error::{Error, Result};
 use crate::field::FieldError;
+use crate::pointer::Reach;
 
 const GROUP: &str = "resource.k8s.io";
 const LABEL: &str = "resource.kubernetes.io/admin-access";
@@ -34,7 +35,7 @@ impl Admission for DeviceAdminAccess {
     ) -> Result<()> {
         let Some(path) = object.and_then(|object| wanted(review, object, old)) else { return Ok(()) };
         let namespace = lookup.get("", "namespaces", "", review.namespace).await?;
-        let labels = namespace.as_ref().and_then(|namespace| namespace.pointer("/metadata/labels"));
+        let labels = namespace.as_ref().and_then(|namespace| namespace.at("/metadata/labels"));
         if labels.and_then(|labels| labels.get(LABEL)).is_some_and(|marked| marked == "true") {
             return Ok(());
         }
@@ -71,6 +72,6 @@ fn granted(object: &Value) -> Option<String> {
 
 /// The first element of a list in which a field is true.
 fn place(object: &Value, list: &str, field: &str) -> Option<usize> {
-    let list = object.pointer(list)?.as_array()?;
-    list.iter().position(|element| element.pointer(field) == Some(&Value::Bool(true)))
+    let list = object.at(list)?.as_array()?;
+    list.iter().position(|element| element.at(field) == Some(&Value::Bool(true)))
 }

@@ -11,6 +11,7 @@ use super::{Admission, Lookup, Operation, Review};
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::object::text;
+use crate::pointer::Reach;
 
 const PLURAL: &str = "certificatesigningrequests";
 const SIGNER: &str = "kubernetes.io/kube-apiserver-client";
@@ -74,7 +75,7 @@ impl Admission for ConditionTimes {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let before = old.and_then(|old| old.pointer("/status/conditions")).and_then(Value::as_array);
+        let before = old.and_then(|old| old.at("/status/conditions")).and_then(Value::as_array);
         let list = object.pointer_mut("/status/conditions").and_then(Value::as_array_mut);
         // What was stored without them stays as it is, since decisions never change.
         let is_new =

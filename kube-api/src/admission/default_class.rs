@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::{Admission, Lookup, Operation, Review};
 use crate::error::Result;
 use crate::object::{meta, text};
+use crate::pointer::Reach;
 
 /// A kind whose objects belong to classes.
 #[derive(Debug)]
@@ -64,7 +65,7 @@ impl Admission for DefaultClass {
         _old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let annotations = object.pointer("/metadata/annotations");
+        let annotations = object.at("/metadata/annotations");
         let told = annotations.is_some_and(|annotations| annotations.get(self.annotation).is_some());
         let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
         if told || spec.get(self.field).is_some_and(|class| !class.is_null()) {
@@ -80,7 +81,7 @@ impl Admission for DefaultClass {
 
 impl DefaultClass {
     fn marked(&self, class: &Value) -> bool {
-        let annotations = class.pointer("/metadata/annotations").unwrap_or(&Value::Null);
+        let annotations = class.at("/metadata/annotations").unwrap_or(&Value::Null);
         self.marks.iter().any(|mark| annotations.get(*mark).is_some_and(|value| value == "true"))
     }
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::matching::{self, Matched, Write};
 use crate::auth::{self, Authorizer, User};
 use crate::error::Result;
+use crate::pointer::Reach;
 
 /// What all expressions of one kind may cost together for one write, as upstream.
 pub(super) const BUDGET: u64 = 10_000_000;
@@ -154,9 +155,8 @@ impl Data {
 
     /// The values of the environment's variables.
     fn scope<'d>(&'d self, environment: &'d Environment, rulings: &'d Rulings) -> Scope<'d> {
-        let text = |pointer: &str| {
-            self.request.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned()
-        };
+        let text =
+            |pointer: &str| self.request.at(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
         let mut question = Question::default();
         question.group = text("/requestResource/group");
         question.resource = text("/requestResource/resource");

@@ -9,6 +9,7 @@ use super::totals::{Amounts, amounts, is_shared, of_containers};
 use super::{Admission, Lookup, Operation, Review};
 use crate::error::{Error, Result};
 use crate::object::text;
+use crate::pointer::Reach;
 use crate::quantity::Quantity;
 
 /// Says which resources a pod got from here.
@@ -69,7 +70,7 @@ impl Admission for LimitRanger {
 
 /// Whether an object was being deleted already.
 fn leaves(old: Option<&Value>) -> bool {
-    old.is_some_and(|old| old.pointer("/metadata/deletionTimestamp").is_some())
+    old.is_some_and(|old| old.at("/metadata/deletionTimestamp").is_some())
 }
 
 /// Each reason once: that of two containers may be the same.
@@ -79,7 +80,7 @@ fn distinct(reasons: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 fn items(range: &Value) -> impl Iterator<Item = &Value> {
-    range.pointer("/spec/limits").and_then(Value::as_array).into_iter().flatten()
+    range.at("/spec/limits").and_then(Value::as_array).into_iter().flatten()
 }
 
 /// The lists of containers, with what the annotation calls them.

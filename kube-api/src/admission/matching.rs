@@ -8,6 +8,7 @@ pub(super) use super::matched::Matched;
 use super::{Lookup, Review, namespace, notes};
 use crate::error::{Error, Result, Target};
 use crate::kinds::Kind;
+use crate::pointer::Reach;
 use crate::selector::LabelSelector;
 
 /// What a write does, in the words of rules.
@@ -115,7 +116,7 @@ impl Write<'_> {
     }
 
     async fn namespace_labels(&self) -> Result<Value> {
-        let labels = |object: &Value| object.pointer("/metadata/labels").cloned().unwrap_or_default();
+        let labels = |object: &Value| object.at("/metadata/labels").cloned().unwrap_or_default();
         if is_namespace(self.review.kind)
             && self.review.subresource.is_empty()
             && let Some(object) = self.object
@@ -129,9 +130,8 @@ impl Write<'_> {
     }
 
     fn has_labels(&self, selector: &LabelSelector) -> bool {
-        let labels = |object: &Value| {
-            selector.matches_object(object.pointer("/metadata/labels").unwrap_or(&Value::Null))
-        };
+        let labels =
+            |object: &Value| selector.matches_object(object.at("/metadata/labels").unwrap_or(&Value::Null));
         self.object.is_some_and(labels) || self.old.is_some_and(labels)
     }
 

@@ -10,6 +10,7 @@ use super::{Admission, AdmissionConfig, Lookup, Review, pod_security};
 use crate::error::{Error, Result};
 use crate::field::FieldError;
 use crate::object::{field_mut, list, text};
+use crate::pointer::Reach;
 use crate::registry::Form;
 
 /// The object that is replaced is `null` where there is none.
@@ -149,7 +150,7 @@ impl Admission for Unprivileged {
     ) -> Result<()> {
         let Some(place) = pod_security::pod_place(review) else { return Ok(()) };
         let [pod, old] =
-            [new, old].map(|object| object.and_then(|object| object.pointer(place)).unwrap_or_default());
+            [new, old].map(|object| object.and_then(|object| object.at(place)).unwrap_or_default());
         let is_privileged = |one: &Value| one["securityContext"]["privileged"] == true;
         let found =
             containers(pod).filter(|(of, at, one)| is_privileged(one) && *one != &old["spec"][*of][*at]);

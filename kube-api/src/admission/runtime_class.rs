@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use super::{Admission, Lookup, Operation, Review, tolerations};
 use crate::error::{Error, Result};
+use crate::pointer::Reach;
 use crate::quantity::Quantity;
 
 const MISMATCH: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
@@ -44,7 +45,7 @@ impl Admission for RuntimeClass {
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
         let class = class_of(review, object, lookup).await?;
-        let given = object.pointer("/spec/overhead");
+        let given = object.at("/spec/overhead");
         let detail = match class.as_ref().and_then(|class| class.get("overhead")) {
             Some(overhead) if amounts(overhead.get("podFixed")) != amounts(given) => MISMATCH,
             None if given.is_some() => UNFOUNDED,
@@ -56,7 +57,7 @@ impl Admission for RuntimeClass {
 
 /// The class that a pod names.
 async fn class_of(review: &Review<'_>, pod: &Value, lookup: &dyn Lookup) -> Result<Option<Arc<Value>>> {
-    let Some(name) = pod.pointer("/spec/runtimeClassName").and_then(Value::as_str) else { return Ok(None) };
+    let Some(name) = pod.at("/spec/runtimeClassName").and_then(Value::as_str) else { return Ok(None) };
     let class = lookup.get("node.k8s.io", "runtimeclasses", "", name).await?;
     let detail = || format!("pod rejected: RuntimeClass {name:?} not found");
     class.ok_or_else(|| Error::forbidden(review.target(), detail())).map(Some)

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{Admission, Lookup, Operation, Review, mountable};
 use crate::error::{Error, Result};
 use crate::object::{list, text};
+use crate::pointer::Reach;
 
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const VOLUME: &str = "kube-api-access-";
@@ -110,13 +111,13 @@ fn mirror(review: &Review<'_>, object: &Value) -> Result<()> {
     if mountable::uses_secrets(object) {
         return refuse("secrets");
     }
-    let volumes = object.pointer("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
-    let mut sources = volumes.filter_map(|volume| volume.pointer("/projected/sources")?.as_array()).flatten();
+    let volumes = object.at("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
+    let mut sources = volumes.filter_map(|volume| volume.at("/projected/sources")?.as_array()).flatten();
     if sources.any(|source| source.get("serviceAccountToken").is_some()) {
         let detail = "a mirror pod may not use ServiceAccountToken volume projections";
         return Err(Error::forbidden(review.target(), detail));
     }
-    if object.pointer("/spec/resourceClaims").is_some() {
+    if object.at("/spec/resourceClaims").is_some() {
         return refuse("resource claims");
     }
     Ok(())

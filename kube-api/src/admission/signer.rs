@@ -9,6 +9,7 @@ use super::{Admission, Lookup, Operation, Review};
 use crate::auth::{Authorizer, Question, User};
 use crate::error::{Error, Result};
 use crate::object::text;
+use crate::pointer::Reach;
 
 const GROUP: &str = "certificates.k8s.io";
 
@@ -76,7 +77,7 @@ impl Admission for SignerRights {
 
 /// What signers say about a request.
 fn said(request: &Value) -> [Option<&Value>; 2] {
-    ["/status/certificate", "/status/conditions"].map(|part| request.pointer(part))
+    ["/status/certificate", "/status/conditions"].map(|part| request.at(part))
 }
 
 impl SignerRights {

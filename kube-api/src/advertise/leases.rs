@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::plan::Addresses;
 use crate::error::{Error, Result};
 use crate::object::text;
+use crate::pointer::Reach;
 use crate::protobuf;
 
 /// Before the address of a server. Upstream's name for them is fixed, and no group of resources is called like that.
@@ -30,7 +31,7 @@ pub(super) async fn renew(store: &dyn Store, own: IpAddr, lease: &mut Option<i64
     let known = found.iter().find(|kv| kv.key == key.as_bytes());
     if known.is_none_or(|known| known.lease != id) {
         let before = known.and_then(|known| read(&known.value));
-        let before = before.and_then(|known| known.pointer("/metadata/generation")?.as_i64());
+        let before = before.and_then(|known| known.at("/metadata/generation")?.as_i64());
         let value = written(own, before.unwrap_or_default() + 1);
         store.put_with(PutRequest::new(key, value).with_lease(id)).await?;
     }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde_json::{Value, json};
 
 use crate::object::{field_mut, map_mut, text};
+use crate::pointer::Reach;
 
 /// What keeps the controller for endpoints without a selector from making slices of its own.
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
@@ -81,7 +82,7 @@ impl Plan {
 /// The slice that says the same as the Endpoints, from what is there. It has the addresses of one family: IPv6 only if there are no others.
 pub(super) fn slice(found: &Value, endpoints: &Value) -> Value {
     let mut object = started(found, "discovery.k8s.io/v1", "EndpointSlice");
-    let subset = endpoints.pointer("/subsets/0").unwrap_or(&Value::Null);
+    let subset = endpoints.at("/subsets/0").unwrap_or(&Value::Null);
     let addresses = subset.get("addresses").and_then(Value::as_array).into_iter().flatten();
     let addresses: Vec<&str> = addresses.map(|address| text(address, "/ip")).collect();
     let is_v6 = |ip: &&str| ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv6());

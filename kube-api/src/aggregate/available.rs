@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::remote::Reference;
 use crate::object::text;
+use crate::pointer::Reach;
 
 /// The reason and the message of what is missing.
 pub(super) fn problem(
@@ -32,7 +33,7 @@ pub(super) fn problem(
         return Some(("EndpointsNotFound", format!("cannot find endpointslices for {what}")));
     }
     let is_ready = |slice: &Value| {
-        items(slice, "/endpoints").any(|one| one.pointer("/conditions/ready") != Some(&Value::Bool(false)))
+        items(slice, "/endpoints").any(|one| one.at("/conditions/ready") != Some(&Value::Bool(false)))
     };
     let has_port = |slice: &Value| {
         items(slice, "/ports").any(|known| text(known, "/name") == port && known["port"].is_u64())

@@ -2,6 +2,7 @@ use serde_json::Value;
 
 use super::{GROUP, PLURAL};
 use crate::object::{meta, text};
+use crate::pointer::Reach;
 use crate::view::Objects;
 
 /// Who looks after an `APIService`: `onstart` or `true` for this server, anything else for nobody.
@@ -25,9 +26,8 @@ impl Registered {
     }
 
     pub(super) fn new(object: &Value) -> Self {
-        let managed = object.pointer("/metadata/labels").and_then(|labels| labels.get(LABEL)?.as_str());
-        let mut conditions =
-            object.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+        let managed = object.at("/metadata/labels").and_then(|labels| labels.get(LABEL)?.as_str());
+        let mut conditions = object.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
         Self {
             name: meta(object, "name").to_owned(),
             uid: meta(object, "uid").to_owned(),

@@ -23,6 +23,7 @@ use crate::node::{NodeAddress, NodeBody, NodeConnector, NodeError, carry, reacha
 use crate::object::text;
 use crate::outbound::locate;
 use crate::pki::Identity;
+use crate::pointer::Reach;
 use crate::registry::Registry;
 
 /// Connections that are kept for later, and for how long.
@@ -56,8 +57,7 @@ impl Reference {
     /// That of an `APIService`.
     pub(super) fn new(spec: &Value) -> Self {
         let part = |key: &str| text(spec, &format!("/service/{key}")).to_owned();
-        let port =
-            spec.pointer("/service/port").and_then(Value::as_u64).and_then(|port| port.try_into().ok());
+        let port = spec.at("/service/port").and_then(Value::as_u64).and_then(|port| port.try_into().ok());
         Self { namespace: part("namespace"), name: part("name"), port: port.unwrap_or(443) }
     }
 

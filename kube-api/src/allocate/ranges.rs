@@ -4,6 +4,7 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use crate::object::is_deleting;
+use crate::pointer::Reach;
 use crate::view::{KindName, Objects};
 
 const RANGES: KindName = ("networking.k8s.io", "servicecidrs");
@@ -14,12 +15,12 @@ pub(super) const RANGE_KINDS: &[KindName] = &[RANGES];
 /// The ranges of `ServiceCIDR`s that may be used. One that no controller has looked at may, so that it works without any.
 pub(super) fn usable_ranges(objects: &Objects) -> Vec<IpNet> {
     let ready = objects.of(RANGES.0, RANGES.1).filter(|range| is_ready(range));
-    let texts = ready.filter_map(|range| range.pointer("/spec/cidrs")?.as_array()).flatten();
+    let texts = ready.filter_map(|range| range.at("/spec/cidrs")?.as_array()).flatten();
     texts.filter_map(|text| text.as_str()?.parse().ok()).collect()
 }
 
 fn is_ready(range: &Value) -> bool {
-    let conditions = range.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+    let conditions = range.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
     let mut ready = conditions.filter(|condition| condition["type"] == "Ready");
     !is_deleting(range) && ready.next().is_none_or(|condition| condition["status"] == "True")
 }

@@ -6,6 +6,7 @@ use super::check::approval::{self, Approval};
 use super::definition::is_in_condition;
 use super::names::{Claims, accept};
 use crate::object::{field_mut, text};
+use crate::pointer::Reach;
 
 /// Sets a condition; the time is that of the last change of its state.
 pub(super) fn set(definition: &mut Value, ty: &str, [status, reason, message]: [&str; 3], now: &str) {
@@ -67,7 +68,7 @@ fn approve(definition: &mut Value, now: &str) {
 
 /// Whether a definition does not have yet what it asks for.
 pub(super) fn is_open(definition: &Value) -> bool {
-    definition.pointer("/spec/names") != definition.pointer("/status/acceptedNames")
+    definition.at("/spec/names") != definition.at("/status/acceptedNames")
         || !["NamesAccepted", "Established"].iter().all(|ty| is_in_condition(definition, ty))
         || approval::is_protected(text(definition, "/spec/group"))
 }

@@ -21,6 +21,7 @@ use crate::cache::{Cache, Entry, Filter, Start, Watcher};
 use crate::error::{Error, Result};
 use crate::kinds::{Kind, Part};
 use crate::object::{is_deleting, meta};
+use crate::pointer::Reach;
 use crate::registry::{Proposal, Registry, Subject};
 use crate::request::{ListOptions, Query};
 
@@ -192,10 +193,10 @@ impl Definitions {
     fn changes(&self, now: &str) -> Vec<Value> {
         let mut settled: BTreeMap<&Bytes, Value> = BTreeMap::new();
         for (key, known) in self.known.iter().filter(|(_, known)| conditions::is_open(&known.outline)) {
-            let group = known.outline.pointer("/spec/group");
+            let group = known.outline.at("/spec/group");
             // With those that were settled just now, so that two that come at once do not get the same name.
             let all = self.known.iter().map(|(key, known)| settled.get(key).unwrap_or(&known.outline));
-            let claims = Claims::of(all.filter(|other| other.pointer("/spec/group") == group));
+            let claims = Claims::of(all.filter(|other| other.at("/spec/group") == group));
             let mut definition = known.outline.clone();
             conditions::settle(&mut definition, &claims, now);
             if definition["status"] != known.outline["status"] {

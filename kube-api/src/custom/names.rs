@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 use super::definition::items;
 use crate::kinds::names;
 use crate::object::text;
+use crate::pointer::Reach;
 
 /// The names that the definitions of a group have.
 #[derive(Debug, Default)]
@@ -18,9 +19,7 @@ pub(super) struct Claims<'d> {
 impl<'d> Claims<'d> {
     pub(super) fn of(definitions: impl IntoIterator<Item = &'d Value>) -> Self {
         let mut claims = Self::default();
-        for names in
-            definitions.into_iter().filter_map(|definition| definition.pointer("/status/acceptedNames"))
-        {
+        for names in definitions.into_iter().filter_map(|definition| definition.at("/status/acceptedNames")) {
             claims.resources.extend(["/plural", "/singular"].map(|key| text(names, key)));
             claims.resources.extend(items(names, "/shortNames").iter().filter_map(Value::as_str));
             claims.kinds.extend(["/kind", "/listKind"].map(|key| text(names, key)));
@@ -40,8 +39,8 @@ pub(super) struct Conflict {
 /// another.
 pub(super) fn accept(definition: &Value, claims: &Claims<'_>) -> (Value, Option<Conflict>) {
     let empty = Value::Null;
-    let wanted = definition.pointer("/spec/names").unwrap_or(&empty);
-    let had = definition.pointer("/status/acceptedNames").unwrap_or(&empty);
+    let wanted = definition.at("/spec/names").unwrap_or(&empty);
+    let had = definition.at("/status/acceptedNames").unwrap_or(&empty);
     let mut accepted = had.as_object().cloned().unwrap_or_default();
     let mut conflict = None;
     let taken = |name: &str| format!("{name:?} is already in use");

@@ -14,6 +14,7 @@ use super::{columns, rules};
 use crate::convert::Converter;
 use crate::kinds::{Kind, NameRule, ScalePaths, Scope, SelectableField, StorageKey, Subresource, Text};
 use crate::object::text;
+use crate::pointer::Reach;
 use crate::schema::{self, Definition, Property, Schema, SchemaRef, Type};
 
 /// What a definition serves.
@@ -62,7 +63,7 @@ const CONVERTED: u64 = 1;
 
 /// The schema of a version as JSON.
 fn published(version: &Value) -> String {
-    version.pointer("/schema/openAPIV3Schema").map_or_else(|| "{}".to_owned(), Value::to_string)
+    version.at("/schema/openAPIV3Schema").map_or_else(|| "{}".to_owned(), Value::to_string)
 }
 
 impl Reading {
@@ -89,7 +90,7 @@ fn api_version(definition: &Value, version: &Value) -> String {
 }
 
 fn node(version: &Value) -> Node {
-    version.pointer("/schema/openAPIV3Schema").map_or_else(Node::default, Node::parse)
+    version.at("/schema/openAPIV3Schema").map_or_else(Node::default, Node::parse)
 }
 
 fn own(definition: &Value, pointer: &str) -> Text {
@@ -135,7 +136,7 @@ fn row(definition: &Value, version: &Value, stored: &str, read: &Reading) -> Kin
 
 fn strategy(definition: &Value, version: &Value, read: &Reading) -> Custom {
     let schema = read.schemas.get(&api_version(definition, version)).cloned().unwrap_or_default();
-    let described = version.pointer("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
+    let described = version.at("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
     let (rules, _) = rules::compile(described, "");
     Custom {
         merged: schema::structural(text(definition, "/status/acceptedNames/kind"), described),
@@ -147,7 +148,7 @@ fn strategy(definition: &Value, version: &Value, read: &Reading) -> Custom {
         list_kind: text(definition, "/status/acceptedNames/listKind").to_owned(),
         deprecation: deprecation(definition, version),
         is_ending: is_in_condition(definition, "Terminating")
-            || definition.pointer("/metadata/deletionTimestamp").is_some_and(|time| !time.is_null()),
+            || definition.at("/metadata/deletionTimestamp").is_some_and(|time| !time.is_null()),
         rules,
         converter: read.converter.clone(),
     }
@@ -165,7 +166,7 @@ fn selectable(field: &Value) -> Option<SelectableField> {
 
 fn scale(version: &Value) -> ScalePaths {
     let mut paths = ScalePaths::default();
-    if let Some(scale) = version.pointer("/subresources/scale").filter(|scale| scale.is_object()) {
+    if let Some(scale) = version.at("/subresources/scale").filter(|scale| scale.is_object()) {
         let of = |key: &str| scale.get(key).and_then(Value::as_str).and_then(pointer);
         paths.spec = of("specReplicasPath").unwrap_or_default();
         paths.status = of("statusReplicasPath").unwrap_or_default();

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::defaults::{Default, defaults};
 use super::{GROUP, LEVELS, SCHEMAS};
 use crate::object::{field_mut, map_mut, meta, meta_mut, text};
+use crate::pointer::Reach;
 use crate::view::{KindName, Objects};
 
 const AUTO_UPDATE: &str = "apf.kubernetes.io/autoupdate-spec";
@@ -48,13 +49,13 @@ pub(super) fn due(objects: &Objects) -> Vec<Due> {
 /// What a stored object should be, if it is something else. Who does not want theirs to be kept as upstream has it says so in an
 /// annotation, or by changing it.
 fn revised(found: &Value, wanted: &Default) -> Option<Value> {
-    let said = found.pointer("/metadata/annotations").and_then(|annotations| annotations.get(AUTO_UPDATE));
+    let said = found.at("/metadata/annotations").and_then(|annotations| annotations.get(AUTO_UPDATE));
     let said = said.and_then(Value::as_str).and_then(|said| said.parse::<bool>().ok());
-    let is_untouched = || found.pointer("/metadata/generation").is_some_and(|generation| *generation == 1);
+    let is_untouched = || found.at("/metadata/generation").is_some_and(|generation| *generation == 1);
     let updates = wanted.is_mandatory || said.unwrap_or_else(is_untouched);
     let mut spec = wanted.object["spec"].clone();
     if let Some(exempt) =
-        found.pointer("/spec/exempt").filter(|_| wanted.kind == LEVELS && wanted.name == "exempt")
+        found.at("/spec/exempt").filter(|_| wanted.kind == LEVELS && wanted.name == "exempt")
     {
         // How much it has is for administrators to say.
         spec["exempt"] = exempt.clone();
@@ -81,7 +82,7 @@ fn condition(schema: &Value, level: &str, exists: bool) -> Option<Value> {
     let message =
         format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?} {end}");
     let wanted = json!({"type": "Dangling", "status": status, "reason": reason, "message": message});
-    let known = schema.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+    let known = schema.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
     let mut known = known.filter(|condition| condition["type"] == "Dangling");
     let same = |found: &Value| ["status", "reason", "message"].iter().all(|key| found[key] == wanted[key]);
     (!known.next().is_some_and(same)).then_some(wanted)

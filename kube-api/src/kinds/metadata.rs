@@ -8,7 +8,7 @@ use super::Kind;
 use super::names;
 use super::validate::formats::caseless_name;
 use crate::field::FieldError;
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 
 /// All annotations of an object together.
 const MAX_ANNOTATIONS: usize = 256 * 1024;

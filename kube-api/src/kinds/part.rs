@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::{Kind, approval, decoded, metadata, names, resize, validate};
 use crate::field::FieldError;
 use crate::object::{is_deleting, meta_mut};
+use crate::pointer::Reach;
 
 /// A part of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,7 +112,7 @@ fn items<'v>(object: &'v Value, field: &str) -> &'v [Value] {
 /// Ephemeral containers come and stay as they are.
 fn ephemeral_containers(new: &Value, old: &Value) -> Vec<FieldError> {
     const MIRROR: &str = "kubernetes.io/config.mirror";
-    if old.pointer("/metadata/annotations").is_some_and(|a| a.get(MIRROR).is_some()) {
+    if old.at("/metadata/annotations").is_some_and(|a| a.get(MIRROR).is_some()) {
         return vec![FieldError::forbidden("", "static pods do not support ephemeral containers")];
     }
     let now = items(new, "ephemeralContainers");

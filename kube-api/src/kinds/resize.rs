@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::{Kind, decoded};
 use crate::field::FieldError;
 use crate::object::text;
+use crate::pointer::Reach;
 
 /// Lists of containers that can be resized.
 const LISTS: [&str; 2] = ["containers", "initContainers"];
@@ -50,8 +51,8 @@ pub(super) fn validate(
     old: &Value,
     mut errors: Vec<FieldError>,
 ) -> Vec<FieldError> {
-    let of_pod = |pod: &Value| pod.pointer("/spec/resources").is_some();
-    let mirror = old.pointer("/metadata/annotations/kubernetes.io~1config.mirror").is_some();
+    let of_pod = |pod: &Value| pod.at("/spec/resources").is_some();
+    let mirror = old.at("/metadata/annotations/kubernetes.io~1config.mirror").is_some();
     let never = match () {
         () if of_pod(old) || of_pod(new) => "pods with pod-level resources cannot be resized",
         () if mirror => "static pods cannot be resized",
@@ -66,9 +67,8 @@ pub(super) fn validate(
         let detail = "Pod QOS Class may not change as a result of resizing";
         errors.push(FieldError::invalid("spec", then, detail));
     }
-    let mut running =
-        old.pointer("/status/containerStatuses").and_then(Value::as_array).into_iter().flatten();
-    let running = running.find(|status| status.pointer("/state/running").is_some());
+    let mut running = old.at("/status/containerStatuses").and_then(Value::as_array).into_iter().flatten();
+    let running = running.find(|status| status.at("/state/running").is_some());
     if running.is_some_and(|status| status.get("resources").is_none()) {
         errors.push(FieldError::forbidden("spec", "Pod running on node without support for resize"));
     }
@@ -115,13 +115,9 @@ fn container(errors: &mut Vec<FieldError>, new: &Value, old: &Value, sidecar: Op
         return;
     }
     let amounts = |container: &Value, part: &str| {
-        container
-            .pointer(&format!("/resources/{part}"))
-            .and_then(Value::as_object)
-            .cloned()
-            .unwrap_or_default()
+        container.at(&format!("/resources/{part}")).and_then(Value::as_object).cloned().unwrap_or_default()
     };
-    let mut fixed = new.pointer("/resources/claims") == old.pointer("/resources/claims");
+    let mut fixed = new.at("/resources/claims") == old.at("/resources/claims");
     for part in ["requests", "limits"] {
         let (now, then) = (amounts(new, part), amounts(old, part));
         if then.keys().any(|name| !now.contains_key(name)) {

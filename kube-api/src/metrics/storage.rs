@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::cache::{Cache, Sizes};
 use crate::object::meta;
+use crate::pointer::Reach;
 use crate::registry::Registry;
 
 /// See the module.
@@ -126,7 +127,7 @@ impl Storage {
         };
         for entry in cache.list(&filter, 0).1 {
             let Ok(service) = serde_json::from_slice::<Value>(&entry.bytes()) else { continue };
-            let conditions = service.pointer("/status/conditions").and_then(Value::as_array);
+            let conditions = service.at("/status/conditions").and_then(Value::as_array);
             let is_gone = |one: &Value| one["type"] == "Available" && one["status"] == "False";
             let gone = conditions.into_iter().flatten().any(is_gone);
             let labels = [("name", meta(&service, "name"))];

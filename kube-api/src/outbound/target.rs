@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use crate::admission::Lookup;
 use crate::object::text;
+use crate::pointer::Reach;
 
 /// What a `clientConfig` says.
 #[derive(Debug, Clone)]
@@ -105,7 +106,7 @@ pub(crate) fn resolve(service: &Value, name: &str, port: u16) -> Result<(String,
     if kind == "ExternalName" {
         return Ok((text(service, "/spec/externalName").to_owned(), port));
     }
-    let ports = service.pointer("/spec/ports").and_then(Value::as_array);
+    let ports = service.at("/spec/ports").and_then(Value::as_array);
     if !ports.into_iter().flatten().any(|entry| entry["port"] == port) {
         return Err(format!("no service port {port} found for service {name:?}"));
     }

@@ -8,6 +8,7 @@ use crate::decode::{self, Decoded, MediaType};
 use crate::error::{Error, Result};
 use crate::kinds::Part;
 use crate::object::meta;
+use crate::pointer::Reach;
 use crate::request::WriteOptions;
 use crate::schema::FieldValidation;
 
@@ -29,7 +30,7 @@ impl Configuration {
             let slash = if version.contains('/') { "" } else { "/" };
             return Err(Error::bad_request(format!("invalid object type: {slash}{version}, Kind={kind}")));
         }
-        if value.pointer("/metadata/managedFields").is_some_and(|owners| !owners.is_null()) {
+        if value.at("/metadata/managedFields").is_some_and(|owners| !owners.is_null()) {
             return Err(Error::bad_request("metadata.managedFields must be nil"));
         }
         let twice = duplicates.first().filter(|_| options.validation != FieldValidation::Ignore);

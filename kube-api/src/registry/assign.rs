@@ -13,6 +13,7 @@ use super::{Registry, Subject};
 use crate::apply::Live;
 use crate::error::{Error, Result};
 use crate::object::{field_mut, is_deleting, map_mut, meta, text};
+use crate::pointer::Reach;
 use crate::request::WriteOptions;
 
 /// A scheduler's decision.
@@ -83,7 +84,7 @@ impl Assignment {
         if !bound.is_empty() {
             return Some(format!("pod {name} is already assigned to node {bound:?}"));
         }
-        let gates = pod.pointer("/spec/schedulingGates").and_then(Value::as_array);
+        let gates = pod.at("/spec/schedulingGates").and_then(Value::as_array);
         let gated = gates.is_some_and(|gates| !gates.is_empty());
         gated.then(|| format!("pod {name} has non-empty .spec.schedulingGates"))
     }

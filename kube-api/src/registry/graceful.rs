@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::clock::Clock;
 use crate::kinds::{Kind, Lifecycle};
 use crate::object::{field_mut, is_deleting, meta, meta_list, set_meta};
+use crate::pointer::Reach;
 use crate::request::DeleteOptions;
 
 /// What becomes of an object that is to be deleted.
@@ -37,7 +38,7 @@ pub(super) fn decide(kind: &Kind, current: &Value, options: &DeleteOptions, cloc
     if grace == 0 && !held(&object) {
         return Fate::Gone;
     }
-    let before = object.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64);
+    let before = object.at("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64);
     if !is_deleting(&object) || before.is_some_and(|b| grace < b) {
         mark(&mut object, grace, clock);
     }
@@ -62,7 +63,7 @@ pub(super) fn orphans_unasked(kind: &Kind, object: &Value, options: &DeleteOptio
 
 /// Whether nothing keeps a deleted object any more.
 pub(super) fn is_finished(kind: &Kind, object: &Value) -> bool {
-    let grace = object.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64);
+    let grace = object.at("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64);
     is_deleting(object)
         && grace.unwrap_or(0) == 0
         && meta_list(object, "finalizers").is_empty()
@@ -70,7 +71,7 @@ pub(super) fn is_finished(kind: &Kind, object: &Value) -> bool {
 }
 
 fn spec_finalizers_empty(object: &Value) -> bool {
-    object.pointer("/spec/finalizers").and_then(Value::as_array).is_none_or(Vec::is_empty)
+    object.at("/spec/finalizers").and_then(Value::as_array).is_none_or(Vec::is_empty)
 }
 
 fn mark(object: &mut Value, grace: i64, clock: &Clock) {
@@ -81,7 +82,7 @@ fn mark(object: &mut Value, grace: i64, clock: &Clock) {
     let passed = before.zip(left).map_or(0, |(before, left)| before.saturating_sub(left).max(0));
     let later = std::time::Duration::from_secs(u64::try_from(grace.saturating_sub(passed)).unwrap_or(0));
     if !is_deleting(object)
-        && let Some(generation) = object.pointer("/metadata/generation").and_then(Value::as_i64)
+        && let Some(generation) = object.at("/metadata/generation").and_then(Value::as_i64)
     {
         set_meta(object, "generation", generation + 1);
     }
@@ -92,7 +93,7 @@ fn mark(object: &mut Value, grace: i64, clock: &Clock) {
 /// Seconds that the object may go on, if its kind has any.
 fn grace_seconds(kind: &Kind, object: &Value, options: &DeleteOptions) -> i64 {
     let Some(configured) = kind.strategy.grace(object) else { return 0 };
-    let pending = object.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64);
+    let pending = object.at("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64);
     let asked = match options.grace {
         Some(seconds) if seconds < 0 => 1,
         Some(seconds) => seconds,

@@ -12,6 +12,7 @@ use super::{Inner, answer};
 use crate::body::Body;
 use crate::error::{Error, Result};
 use crate::object::text;
+use crate::pointer::Reach;
 use crate::registry::{Subject, check_fields};
 use crate::request::{ListOptions, Verb};
 
@@ -94,7 +95,7 @@ impl Inner {
 /// Whether the leader of a lease has renewed it in time.
 fn is_held(lease: &Value, now: Timestamp) -> bool {
     let renewed = text(lease, "/spec/renewTime").parse::<Timestamp>();
-    let seconds = lease.pointer("/spec/leaseDurationSeconds").and_then(Value::as_i64).unwrap_or_default();
+    let seconds = lease.at("/spec/leaseDurationSeconds").and_then(Value::as_i64).unwrap_or_default();
     let held = !text(lease, "/spec/holderIdentity").is_empty();
     held && renewed.is_ok_and(|renewed| now.duration_since(renewed).as_secs() <= seconds)
 }

@@ -19,6 +19,7 @@ use crate::body::Body;
 use crate::error::{Error, Result, Target};
 use crate::node::{NodeAddress, NodeBody, NodeError, asks_for_upgrade, forward};
 use crate::object::text;
+use crate::pointer::Reach;
 use crate::request::{Query, RequestInfo, Verb};
 
 use super::socket::{self, Socket};
@@ -145,13 +146,13 @@ async fn failure(response: Response<NodeBody>) -> Error {
 
 /// Where the agent of a node listens.
 fn address(node: &Value, name: &str, types: &[String]) -> Result<NodeAddress> {
-    let addresses = node.pointer("/status/addresses").and_then(Value::as_array);
+    let addresses = node.at("/status/addresses").and_then(Value::as_array);
     let of_type = |wanted: &String| addresses.into_iter().flatten().find(|a| a["type"] == **wanted);
     let host = types.iter().find_map(of_type).and_then(|a| a["address"].as_str());
     let host = host.ok_or_else(|| {
         Error::internal(format!("no preferred addresses found; known addresses: [] ({name})"))
     })?;
-    let port = node.pointer("/status/daemonEndpoints/kubeletEndpoint/Port").and_then(Value::as_u64);
+    let port = node.at("/status/daemonEndpoints/kubeletEndpoint/Port").and_then(Value::as_u64);
     let port = port.and_then(|p| u16::try_from(p).ok()).filter(|p| *p > 0).unwrap_or(10250);
     Ok(NodeAddress { name: name.to_owned(), host: host.to_owned(), port })
 }

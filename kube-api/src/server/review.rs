@@ -15,6 +15,7 @@ use crate::error::{Error, Result};
 use crate::field::FieldError;
 use crate::kinds::Kind;
 use crate::object::text;
+use crate::pointer::Reach;
 use crate::registry::Form;
 use crate::request::{Verb, WriteOptions};
 use crate::selector::{FieldRequirement, FieldSelector};
@@ -48,7 +49,7 @@ impl Inner {
     }
 
     async fn token_review(&self, object: &Value) -> Result<Value> {
-        let (token, audiences) = (text(object, "/spec/token"), strings(object.pointer("/spec/audiences")));
+        let (token, audiences) = (text(object, "/spec/token"), strings(object.at("/spec/audiences")));
         if token.is_empty() {
             return Err(Error::bad_request("token is required for TokenReview in authentication"));
         }
@@ -113,7 +114,7 @@ impl Asked<'_> {
         let mut question =
             Question::of_resource(&user, part("verb"), resource, part("namespace"), part("name"));
         part("version").clone_into(&mut question.attributes.info.version);
-        question.fields = fields(self.object.pointer("/spec/resourceAttributes/fieldSelector"));
+        question.fields = fields(self.object.at("/spec/resourceAttributes/fieldSelector"));
         Ok(question)
     }
 
@@ -154,11 +155,11 @@ impl Asked<'_> {
     }
 
     fn groups(&self) -> Vec<String> {
-        strings(self.object.pointer("/spec/groups"))
+        strings(self.object.at("/spec/groups"))
     }
 
     fn reviewed(&self) -> User {
-        let extra = self.object.pointer("/spec/extra").and_then(Value::as_object).into_iter().flatten();
+        let extra = self.object.at("/spec/extra").and_then(Value::as_object).into_iter().flatten();
         User {
             name: text(self.object, "/spec/user").to_owned(),
             uid: text(self.object, "/spec/uid").to_owned(),

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::field::FieldError;
 use crate::kinds::{metadata, names};
 use crate::object::{meta, text};
+use crate::pointer::Reach;
 use crate::registry::{Assignment, Form, Registry, Subject};
 use crate::request::WriteOptions;
 
@@ -56,7 +57,7 @@ fn validate(binding: &Value) -> Vec<FieldError> {
             errors.extend(complaints.map(|c| FieldError::invalid("target.name", node, c)));
         }
     }
-    errors.extend(metadata::labels(binding.pointer("/metadata/labels"), "metadata.labels"));
-    errors.extend(metadata::annotations(binding.pointer("/metadata/annotations"), "metadata.annotations"));
+    errors.extend(metadata::labels(binding.at("/metadata/labels"), "metadata.labels"));
+    errors.extend(metadata::annotations(binding.at("/metadata/annotations"), "metadata.annotations"));
     errors
 }

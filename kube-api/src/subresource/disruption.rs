@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::error::{Error, Result, Target};
 use crate::object::{field_mut, meta, text};
+use crate::pointer::Reach;
 use crate::selector::LabelSelector;
 
 /// So many evictions may wait until a controller has seen them.
@@ -14,14 +15,14 @@ fn number(budget: &Value, key: &str) -> i64 {
 }
 
 fn condition<'v>(object: &'v Value, ty: &str) -> Option<&'v Value> {
-    let list = object.pointer("/status/conditions").and_then(Value::as_array)?;
+    let list = object.at("/status/conditions").and_then(Value::as_array)?;
     list.iter().find(|condition| condition["type"] == ty)
 }
 
 /// Whether a budget is about a pod. Without a selector it is about none.
 pub(super) fn covers(budget: &Value, pod: &Value) -> bool {
-    let labels = pod.pointer("/metadata/labels").unwrap_or(&Value::Null);
-    let selector = budget.pointer("/spec/selector").filter(|selector| !selector.is_null());
+    let labels = pod.at("/metadata/labels").unwrap_or(&Value::Null);
+    let selector = budget.at("/spec/selector").filter(|selector| !selector.is_null());
     let selector = selector.and_then(|selector| LabelSelector::from_object(selector).ok());
     selector.is_some_and(|selector| selector.matches_object(labels))
 }
@@ -46,10 +47,9 @@ pub(super) fn unsettled(name: &str) -> Error {
 /// The budget with one disruption less, which `pod` takes `now`.
 pub(super) fn take(budget: &Value, pod: &str, now: &str) -> Result<Value> {
     let name = meta(budget, "name");
-    let generation = budget.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or_default();
+    let generation = budget.at("/metadata/generation").and_then(Value::as_i64).unwrap_or_default();
     let allowed = number(budget, "disruptionsAllowed");
-    let unseen =
-        budget.pointer("/status/disruptedPods").and_then(Value::as_object).map_or(0, |map| map.len());
+    let unseen = budget.at("/status/disruptedPods").and_then(Value::as_object).map_or(0, |map| map.len());
     let target = || Target::new("policy", "poddisruptionbudget", name);
     if number(budget, "observedGeneration") < generation {
         return Err(unsettled(name));

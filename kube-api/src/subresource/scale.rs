@@ -8,6 +8,7 @@ use crate::error::Result;
 use crate::field::FieldError;
 use crate::kinds::{Kind, Part};
 use crate::object::{field_mut, map_mut, meta, text};
+use crate::pointer::Reach;
 use crate::registry::{Configuration, Form, PatchType, Proposal, Registry, Subject, apply_patch};
 use crate::request::WriteOptions;
 
@@ -63,7 +64,7 @@ fn applied(
     // It is checked as any other, though only what it says is applied.
     replicas(subject, form, &live.object, scale)?;
     let mut config = json!({"metadata": {"name": subject.name, "namespace": subject.namespace}});
-    if let Some(count) = scale.pointer("/spec/replicas").and_then(Value::as_i64) {
+    if let Some(count) = scale.at("/spec/replicas").and_then(Value::as_i64) {
         set(&mut config, &subject.kind.strategy.scale().spec, count);
     }
     registry.applied(subject, Part::Whole, Some(live), &config, options)
@@ -71,7 +72,7 @@ fn applied(
 
 /// The object with the replicas that the Scale wants.
 fn replicas(subject: &Subject, form: &Form<'_>, current: &Value, wanted: &Value) -> Result<Value> {
-    let count = wanted.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);
+    let count = wanted.at("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);
     if count < 0 {
         let error = FieldError::invalid("spec.replicas", count, "must be greater than or equal to 0");
         form.invalid(&subject.name, vec![error])?;
@@ -123,7 +124,7 @@ pub(crate) fn scale(kind: &Kind, object: &Value) -> Value {
 
 /// The selector as text, from its map or object form.
 fn selector(object: &Value) -> String {
-    let Some(selector) = object.pointer("/spec/selector") else { return String::new() };
+    let Some(selector) = object.at("/spec/selector") else { return String::new() };
     let labels = selector.get("matchLabels").filter(|l| l.is_object());
     let whole = if labels.is_some() || selector.get("matchExpressions").is_some() {
         crate::selector::LabelSelector::from_object(selector).ok().map(|s| s.to_string())

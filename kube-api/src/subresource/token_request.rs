@@ -9,6 +9,7 @@ use crate::auth::{Authenticator, Tokens};
 use crate::error::{Error, Result, Target};
 use crate::field::FieldError;
 use crate::object::{field_mut, meta, set_meta, text};
+use crate::pointer::Reach;
 use crate::registry::{Form, Registry, Subject};
 use crate::request::WriteOptions;
 use crate::token::{Audiences, Bound, Claims, Kubernetes};
@@ -46,8 +47,7 @@ pub(super) async fn issue(
         serviceaccount: Bound { name: subject.name.clone(), uid: uid.to_owned() },
         ..Kubernetes::default()
     };
-    if let Some(reference) = request.pointer("/spec/boundObjectRef").filter(|reference| !reference.is_null())
-    {
+    if let Some(reference) = request.at("/spec/boundObjectRef").filter(|reference| !reference.is_null()) {
         bind(registry, subject, reference, &mut kubernetes).await?;
     }
     let seconds = shortened(seconds, tokens);
@@ -97,7 +97,7 @@ fn complete(request: &mut Value, uid: &str, tokens: &Tokens) {
 }
 
 fn seconds(request: &Value) -> i64 {
-    request.pointer("/spec/expirationSeconds").and_then(Value::as_i64).unwrap_or(DEFAULT_TTL)
+    request.at("/spec/expirationSeconds").and_then(Value::as_i64).unwrap_or(DEFAULT_TTL)
 }
 
 fn check_ttl(subject: &Subject, form: &Form<'_>, seconds: i64) -> Result<()> {
@@ -122,7 +122,7 @@ fn shortened(seconds: i64, tokens: &Tokens) -> i64 {
 }
 
 fn audiences(request: &Value) -> Vec<String> {
-    let audiences = request.pointer("/spec/audiences").and_then(Value::as_array).into_iter().flatten();
+    let audiences = request.at("/spec/audiences").and_then(Value::as_array).into_iter().flatten();
     audiences.filter_map(|audience| audience.as_str().map(str::to_owned)).collect()
 }
 

@@ -10,6 +10,8 @@ use super::words::{self, text};
 
 use Cell::{At, By, Count, Since};
 
+use crate::pointer::Reach;
+
 pub(super) const NAME: Heading = ("Name", "string", 0, At("/metadata/name", Missing::Text("")));
 pub(super) const AGE: Heading = ("Age", "string", 0, Since("/metadata/creationTimestamp"));
 
@@ -33,7 +35,7 @@ const fn wide(name: &'static str, cell: Cell) -> Heading {
 
 const CONTAINERS: Heading = wide("Containers", By(|o, _| words::of_containers(o, "/spec/template", "name")));
 const IMAGES: Heading = wide("Images", By(|o, _| words::of_containers(o, "/spec/template", "image")));
-const SELECTOR: Heading = wide("Selector", By(|o, _| words::selector(o.pointer("/spec/selector"))));
+const SELECTOR: Heading = wide("Selector", By(|o, _| words::selector(o.at("/spec/selector"))));
 
 /// The columns of a built-in kind; `None`: name and age only.
 pub(super) fn headings(group: &str, kind: &str) -> Option<Vec<Heading>> {
@@ -64,7 +66,7 @@ fn core(kind: &str) -> Vec<Heading> {
             NAME,
             string("Containers", By(|o, _| words::of_containers(o, "/template", "name"))),
             string("Images", By(|o, _| words::of_containers(o, "/template", "image"))),
-            string("Pod Labels", By(|o, _| words::labels(o.pointer("/template/metadata/labels")))),
+            string("Pod Labels", By(|o, _| words::labels(o.at("/template/metadata/labels")))),
         ],
         "ResourceQuota" => vec![
             NAME,
@@ -99,7 +101,7 @@ fn service() -> Vec<Heading> {
         string("External-IP", By(|o, _| words::external_address(o))),
         string("Port(s)", By(|o, _| words::service_ports(o))),
         AGE,
-        wide("Selector", By(|o, _| words::labels(o.pointer("/spec/selector")))),
+        wide("Selector", By(|o, _| words::labels(o.at("/spec/selector")))),
     ]
 }
 
@@ -186,7 +188,7 @@ fn apps(kind: &str) -> Vec<Heading> {
             integer("Ready", "/status/numberReady"),
             integer("Up-to-date", "/status/updatedNumberScheduled"),
             integer("Available", "/status/numberAvailable"),
-            string("Node Selector", By(|o, _| words::labels(o.pointer("/spec/template/spec/nodeSelector")))),
+            string("Node Selector", By(|o, _| words::labels(o.at("/spec/template/spec/nodeSelector")))),
             AGE,
             CONTAINERS,
             IMAGES,
@@ -224,7 +226,7 @@ fn batch(kind: &str) -> Vec<Heading> {
             AGE,
             wide("Containers", By(|o, _| words::of_containers(o, "/spec/jobTemplate/spec/template", "name"))),
             wide("Images", By(|o, _| words::of_containers(o, "/spec/jobTemplate/spec/template", "image"))),
-            wide("Selector", By(|o, _| words::selector(o.pointer("/spec/jobTemplate/spec/selector")))),
+            wide("Selector", By(|o, _| words::selector(o.at("/spec/jobTemplate/spec/selector")))),
         ],
         _ => Vec::new(),
     }
@@ -250,11 +252,9 @@ fn others(kind: &str) -> Vec<Heading> {
             string("Replicas", At("/status/currentReplicas", Missing::Zero)),
             AGE,
         ],
-        "NetworkPolicy" => vec![
-            NAME,
-            string("Pod-Selector", By(|o, _| words::selector(o.pointer("/spec/podSelector")))),
-            AGE,
-        ],
+        "NetworkPolicy" => {
+            vec![NAME, string("Pod-Selector", By(|o, _| words::selector(o.at("/spec/podSelector")))), AGE]
+        }
         "Ingress" => vec![
             NAME,
             string("Class", At("/spec/ingressClassName", NONE)),
@@ -346,6 +346,6 @@ fn policy(kind: &str) -> Vec<Heading> {
 }
 
 fn requested_duration(object: &Value, _now: Timestamp) -> Value {
-    let seconds = object.pointer("/spec/expirationSeconds").and_then(Value::as_i64);
+    let seconds = object.at("/spec/expirationSeconds").and_then(Value::as_i64);
     seconds.map_or_else(|| "<none>".into(), |s| human_duration(s).into())
 }

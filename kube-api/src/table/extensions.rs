@@ -8,6 +8,8 @@ use super::words::{joined, list, text};
 
 use Cell::{At, By, Count};
 
+use crate::pointer::Reach;
+
 const EMPTY: Missing = Missing::Text("");
 const NONE: Missing = Missing::Text("<none>");
 
@@ -89,7 +91,7 @@ fn policy(rules: Heading) -> Vec<Heading> {
 }
 
 fn param_kind(policy: &Value) -> String {
-    match policy.pointer("/spec/paramKind") {
+    match policy.at("/spec/paramKind") {
         Some(kind) => format!("{}/{}", text(kind, "/apiVersion"), text(kind, "/kind")),
         None => "<unset>".to_owned(),
     }
@@ -97,7 +99,7 @@ fn param_kind(policy: &Value) -> String {
 
 fn param_ref(binding: &Value) -> String {
     let (name, namespace) = (text(binding, "/spec/paramRef/name"), text(binding, "/spec/paramRef/namespace"));
-    match (name, binding.pointer("/spec/paramRef/selector")) {
+    match (name, binding.at("/spec/paramRef/selector")) {
         ("", Some(selector)) => {
             super::words::selector(Some(selector)).as_str().unwrap_or_default().to_owned()
         }
@@ -113,7 +115,7 @@ fn condition<'v>(object: &'v Value, ty: &str) -> Option<&'v Value> {
 }
 
 fn service(object: &Value) -> String {
-    match object.pointer("/spec/service") {
+    match object.at("/spec/service") {
         Some(service) => format!("{}/{}", text(service, "/namespace"), text(service, "/name")),
         None => "Local".to_owned(),
     }
@@ -130,7 +132,7 @@ fn available(object: &Value) -> String {
 /// `services/default/kubernetes`.
 fn parent(address: &Value) -> String {
     let of = |key: &str| text(address, &format!("/spec/parentRef/{key}"));
-    if address.pointer("/spec/parentRef").is_none() {
+    if address.at("/spec/parentRef").is_none() {
         return "<none>".to_owned();
     }
     let dot = if of("group").is_empty() { "" } else { "." };
@@ -140,8 +142,8 @@ fn parent(address: &Value) -> String {
 }
 
 fn claim_state(claim: &Value) -> String {
-    let deleted = claim.pointer("/metadata/deletionTimestamp").is_some();
-    let allocated = claim.pointer("/status/allocation").is_some();
+    let deleted = claim.at("/metadata/deletionTimestamp").is_some();
+    let allocated = claim.at("/status/allocation").is_some();
     let reserved = allocated && !list(claim, "/status/reservedFor").is_empty();
     let states = [
         (deleted, "deleted"),

@@ -7,6 +7,7 @@ use super::cells::{AGE, NAME};
 use super::human_duration;
 use super::printer::{Cell, Heading, Missing};
 use super::words::{list, text};
+use crate::pointer::Reach;
 
 const NONE: Missing = Missing::Text("<none>");
 
@@ -81,7 +82,7 @@ impl Summary {
             self.count_restarts(status);
             let name = text(status, "/name");
             let sidecar = specs.iter().any(|c| text(c, "/name") == name && is_sidecar(c));
-            let terminated = status.pointer("/state/terminated");
+            let terminated = status.at("/state/terminated");
             let waiting = text(status, "/state/waiting/reason");
             if terminated.is_some_and(|t| code(t) == 0) {
                 continue;
@@ -118,12 +119,12 @@ impl Summary {
             let waiting = text(status, "/state/waiting/reason");
             if !waiting.is_empty() {
                 waiting.clone_into(&mut self.reason);
-            } else if let Some(terminated) = status.pointer("/state/terminated") {
+            } else if let Some(terminated) = status.at("/state/terminated") {
                 self.reason = exit_reason(terminated);
                 if code(terminated) != 0 {
                     error = Some(self.reason.clone());
                 }
-            } else if is_ready(status) && status.pointer("/state/running").is_some() {
+            } else if is_ready(status) && status.at("/state/running").is_some() {
                 running = true;
                 self.ready += 1;
             }
@@ -140,7 +141,7 @@ impl Summary {
     }
 
     fn deletion(&mut self, pod: &Value) {
-        if pod.pointer("/metadata/deletionTimestamp").is_none() {
+        if pod.at("/metadata/deletionTimestamp").is_none() {
             return;
         }
         if text(pod, "/status/reason") == "NodeLost" {

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::{human_duration, since};
+use crate::pointer::Reach;
 use crate::selector::LabelSelector;
 
 /// The text at a pointer; empty when there is none.
@@ -175,14 +176,14 @@ pub(super) fn node_status(object: &Value) -> Value {
         None => "Unknown",
     }
     .to_owned();
-    if object.pointer("/spec/unschedulable") == Some(&Value::Bool(true)) {
+    if object.at("/spec/unschedulable") == Some(&Value::Bool(true)) {
         status.push_str(",SchedulingDisabled");
     }
     status.into()
 }
 
 pub(super) fn node_roles(object: &Value) -> Value {
-    let labels = object.pointer("/metadata/labels").and_then(Value::as_object);
+    let labels = object.at("/metadata/labels").and_then(Value::as_object);
     let role = |(key, value): (&String, &Value)| match key.strip_prefix("node-role.kubernetes.io/") {
         Some(role) => Some(role.to_owned()),
         None if key == "kubernetes.io/role" => value.as_str().map(str::to_owned),
@@ -213,7 +214,7 @@ pub(super) fn event_last_seen(object: &Value, now: Timestamp) -> Value {
 }
 
 pub(super) fn event_count(object: &Value) -> Value {
-    match (object.pointer("/series/count"), number(object, "/count")) {
+    match (object.at("/series/count"), number(object, "/count")) {
         (Some(count), _) => count.clone(),
         (None, 0) => 1.into(),
         (None, count) => count.into(),
@@ -237,7 +238,7 @@ pub(super) fn event_source(object: &Value) -> Value {
 }
 
 pub(super) fn phase(object: &Value) -> Value {
-    let deleted = object.pointer("/metadata/deletionTimestamp").is_some();
+    let deleted = object.at("/metadata/deletionTimestamp").is_some();
     if deleted { "Terminating" } else { text(object, "/status/phase") }.into()
 }
 
@@ -284,10 +285,10 @@ pub(super) fn written(value: &Value, missing: &str) -> String {
 }
 
 pub(super) fn quota(object: &Value, limits: bool) -> Value {
-    let hard = object.pointer("/status/hard").and_then(Value::as_object);
+    let hard = object.at("/status/hard").and_then(Value::as_object);
     let shown = hard.into_iter().flatten().filter(|(name, _)| name.starts_with("limits.") == limits);
     let line = |(name, hard): (&String, &Value)| {
-        let used = object.pointer("/status/used").and_then(|u| u.get(name)).and_then(Value::as_str);
+        let used = object.at("/status/used").and_then(|u| u.get(name)).and_then(Value::as_str);
         format!("{name}: {}/{}", used.unwrap_or("0"), hard.as_str().unwrap_or_default())
     };
     join(shown.map(line), ", ").into()
@@ -309,7 +310,7 @@ pub(super) fn job_status(object: &Value) -> Value {
             .iter()
             .any(|c| text(c, "/type") == ty && text(c, "/status") == "True")
     };
-    let deleted = object.pointer("/metadata/deletionTimestamp").is_some();
+    let deleted = object.at("/metadata/deletionTimestamp").is_some();
     match () {
         () if has("Complete") => "Complete",
         () if has("Failed") => "Failed",
@@ -325,7 +326,7 @@ pub(super) fn job_status(object: &Value) -> Value {
 pub(super) fn job_completions(object: &Value) -> Value {
     let succeeded = number(object, "/status/succeeded");
     let parallelism = number(object, "/spec/parallelism");
-    match object.pointer("/spec/completions").and_then(Value::as_i64) {
+    match object.at("/spec/completions").and_then(Value::as_i64) {
         Some(completions) => format!("{succeeded}/{completions}"),
         None if parallelism > 1 => format!("{succeeded}/1 of {parallelism}"),
         None => format!("{succeeded}/1"),
@@ -342,7 +343,7 @@ pub(super) fn job_duration(object: &Value, now: Timestamp) -> Value {
 }
 
 pub(super) fn cron_suspended(object: &Value) -> Value {
-    match object.pointer("/spec/suspend") {
+    match object.at("/spec/suspend") {
         Some(Value::Bool(true)) => "True",
         Some(Value::Bool(false)) => "False",
         _ => "<unset>",
@@ -351,7 +352,7 @@ pub(super) fn cron_suspended(object: &Value) -> Value {
 }
 
 pub(super) fn cron_last(object: &Value, now: Timestamp) -> Value {
-    let last = object.pointer("/status/lastScheduleTime");
+    let last = object.at("/status/lastScheduleTime");
     if last.is_none() { "<none>".into() } else { since(last, now).into() }
 }
 
@@ -382,7 +383,7 @@ pub(super) fn subjects(object: &Value, kind: &str) -> Value {
 }
 
 pub(super) fn storage_class_name(object: &Value) -> Value {
-    let default = object.pointer("/metadata/annotations/storageclass.kubernetes.io~1is-default-class");
+    let default = object.at("/metadata/annotations/storageclass.kubernetes.io~1is-default-class");
     let suffix = if default.is_some_and(|d| d == "true") { " (default)" } else { "" };
     format!("{}{suffix}", text(object, "/metadata/name")).into()
 }

@@ -6,6 +6,7 @@ use super::Write;
 use crate::admission::Operation;
 use crate::error::Result;
 use crate::object::text;
+use crate::pointer::Reach;
 
 /// Labels of Kubernetes' own that a node may have from its agent.
 const LABELS: [&str; 11] = [
@@ -32,8 +33,8 @@ impl Write<'_> {
             return self.refuse(format!("node {node:?} is not allowed to modify node {name:?}"));
         }
         let Some(object) = self.object else { return self.own_end() };
-        let source = object.pointer("/spec/configSource").filter(|source| !source.is_null());
-        let old_source = self.old.and_then(|old| old.pointer("/spec/configSource"));
+        let source = object.at("/spec/configSource").filter(|source| !source.is_null());
+        let old_source = self.old.and_then(|old| old.at("/spec/configSource"));
         if source.is_some() && source != old_source {
             return self.refuse(format!("node {node:?} is not allowed to set configSource"));
         }
@@ -63,7 +64,7 @@ impl Write<'_> {
     /// without something that they may not take away.
     fn own_end(&self) -> Result<()> {
         let taints = items(self.old, "/spec/taints").iter().map(|taint| text(taint, "/key"));
-        let labels = self.old.and_then(|old| old.pointer("/metadata/labels")?.as_object());
+        let labels = self.old.and_then(|old| old.at("/metadata/labels")?.as_object());
         let labels = labels.into_iter().flat_map(|labels| labels.keys()).map(String::as_str);
         // Kubernetes itself sets and removes these taints with the node's state.
         let mut kept = taints
@@ -79,16 +80,15 @@ impl Write<'_> {
 }
 
 fn items<'v>(object: Option<&'v Value>, pointer: &str) -> &'v [Value] {
-    let list = object.and_then(|object| object.pointer(pointer)).and_then(Value::as_array);
+    let list = object.and_then(|object| object.at(pointer)).and_then(Value::as_array);
     list.map_or(&[], Vec::as_slice)
 }
 
 /// The labels that differ and that a node may not decide: they could steer work to it that is not meant for it.
 fn forbidden(object: &Value, old: Option<&Value>) -> String {
-    let label = |object: Option<&Value>, key: &str| object?.pointer("/metadata/labels")?.get(key).cloned();
+    let label = |object: Option<&Value>, key: &str| object?.at("/metadata/labels")?.get(key).cloned();
     let labels = [Some(object), old].into_iter().flatten();
-    let keys =
-        labels.filter_map(|object| object.pointer("/metadata/labels")?.as_object()).flat_map(|l| l.keys());
+    let keys = labels.filter_map(|object| object.at("/metadata/labels")?.as_object()).flat_map(|l| l.keys());
     let differs = |key: &&String| label(Some(object), key) != label(old, key);
     let mut forbidden: Vec<&str> =
         keys.filter(differs).map(String::as_str).filter(|key| !is_free(key)).collect();

@@ -7,6 +7,7 @@ use crate::admission::Operation;
 use crate::auth::{What, of_pod};
 use crate::error::{Error, Result, Target};
 use crate::object::{meta, text};
+use crate::pointer::Reach;
 
 const MIRROR: &str = "kubernetes.io/config.mirror";
 /// Volumes that reach for something in the cluster, and what that is.
@@ -64,9 +65,8 @@ impl Write<'_> {
             ("/status/resourceClaimStatuses", "resource claim statues"),
             ("/status/extendedResourceClaimStatus", "extended resource claim status"),
         ] {
-            let value = |pod: Option<&Value>| {
-                pod.and_then(|pod| pod.pointer(pointer)).filter(|v| !is_empty(v)).cloned()
-            };
+            let value =
+                |pod: Option<&Value>| pod.and_then(|pod| pod.at(pointer)).filter(|v| !is_empty(v)).cloned();
             if value(self.object) != value(self.old) {
                 return self.refuse(format!("node {node:?} cannot update {what}"));
             }
@@ -78,7 +78,7 @@ impl Write<'_> {
     async fn mirror(&self, pod: &Value) -> Result<()> {
         let node = self.node;
         let only = |detail: &str| self.refuse(format!("node {node:?} can only create pods with {detail}"));
-        if pod.pointer("/metadata/annotations").and_then(|all| all.get(MIRROR)).is_none() {
+        if pod.at("/metadata/annotations").and_then(|all| all.get(MIRROR)).is_none() {
             let detail =
                 format!("pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods");
             return self.refuse(detail);
@@ -86,7 +86,7 @@ impl Write<'_> {
         if text(pod, "/spec/nodeName") != node {
             return only("spec.nodeName set to itself");
         }
-        let owners = pod.pointer("/metadata/ownerReferences").and_then(Value::as_array);
+        let owners = pod.at("/metadata/ownerReferences").and_then(Value::as_array);
         let owner = match owners.map(Vec::as_slice) {
             Some([owner]) => owner,
             Some([_, ..]) => return only("a single owner reference set to itself"),
@@ -126,17 +126,17 @@ fn is_empty(value: &Value) -> bool {
 
 /// What in the cluster a pod would need.
 fn reaches_for(spec: &Value) -> Option<&'static str> {
-    let mut found = None;
-    of_pod(spec, &mut |what, _| {
-        let what = match what {
-            What::Account => "serviceaccounts",
-            What::Secret => "secrets",
-            What::ConfigMap => "configmaps",
-            What::ResourceClaim => "resourceclaims",
-            _ => "persistentvolumeclaims",
-        };
-        found = found.or(Some(what));
-    });
+    /// Of several the first is named.
+    const NEEDS: [(What, &str); 5] = [
+        (What::Account, "serviceaccounts"),
+        (What::Secret, "secrets"),
+        (What::ConfigMap, "configmaps"),
+        (What::Claim, "persistentvolumeclaims"),
+        (What::ResourceClaim, "resourceclaims"),
+    ];
+    let mut needed = Vec::new();
+    of_pod(spec, &mut |what, _| needed.push(what));
+    let mut found = NEEDS.iter().find(|(what, _)| needed.contains(what)).map(|(_, name)| *name);
     let list = |key: &str| spec.get(key).and_then(Value::as_array).into_iter().flatten();
     found = found.or_else(|| list("resourceClaims").next().map(|_| "resourceclaims"));
     found.or_else(|| list("volumes").find_map(volume_reaches_for))

@@ -6,6 +6,7 @@ use super::Write;
 use crate::auth::{Authorizer, Question};
 use crate::error::{Error, Result, Target};
 use crate::object::{meta, text};
+use crate::pointer::Reach;
 
 impl Write<'_> {
     pub(super) async fn token(&self, authorizer: &dyn Authorizer) -> Result<()> {
@@ -29,7 +30,7 @@ impl Write<'_> {
             return self.refuse("node requested token bound to a pod scheduled on a different node");
         }
         let audiences =
-            request.pointer("/spec/audiences").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+            request.at("/spec/audiences").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         let audience = match audiences {
             [] => "",
             [one] => one.as_str().unwrap_or_default(),
@@ -53,10 +54,9 @@ impl Write<'_> {
 
     /// Whether a volume of the pod, or the driver of one, wants tokens for this audience.
     async fn is_named(&self, pod: &Value, audience: &str) -> Result<bool> {
-        let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
+        let volumes = pod.at("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
         for volume in volumes {
-            let sources =
-                volume.pointer("/projected/sources").and_then(Value::as_array).into_iter().flatten();
+            let sources = volume.at("/projected/sources").and_then(Value::as_array).into_iter().flatten();
             let mut tokens = sources.filter_map(|source| source.get("serviceAccountToken"));
             if tokens.any(|token| text(token, "/audience") == audience) {
                 return Ok(true);
@@ -66,8 +66,7 @@ impl Write<'_> {
                 continue;
             }
             let driver = self.lookup.get("storage.k8s.io", "csidrivers", "", &driver).await?;
-            let requests =
-                driver.as_ref().and_then(|driver| driver.pointer("/spec/tokenRequests")?.as_array());
+            let requests = driver.as_ref().and_then(|driver| driver.at("/spec/tokenRequests")?.as_array());
             if requests.into_iter().flatten().any(|request| text(request, "/audience") == audience) {
                 return Ok(true);
             }

@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::Violation;
 use super::containers::{Pod, context, distinct, plural, quoted, several, uses};
 use super::standard::Check;
+use crate::pointer::Reach;
 
 const fn check(id: &'static str, find: fn(&Pod<'_>, u32) -> Option<Violation>) -> Check {
     Check { id, since: 0, instead_of: "", find }
@@ -31,7 +32,7 @@ fn found(reason: &'static str, detail: String) -> Option<Violation> {
 }
 
 fn text<'v>(value: &'v Value, pointer: &str) -> Option<&'v str> {
-    value.pointer(pointer).and_then(Value::as_str)
+    value.at(pointer).and_then(Value::as_str)
 }
 
 fn app_armor(pod: &Pod<'_>, _: u32) -> Option<Violation> {
@@ -64,7 +65,7 @@ fn app_armor(pod: &Pod<'_>, _: u32) -> Option<Violation> {
 
 /// The capabilities that a container adds.
 pub(super) fn added(container: &Value) -> impl Iterator<Item = &str> {
-    let list = context(container).pointer("/capabilities/add").and_then(Value::as_array);
+    let list = context(container).at("/capabilities/add").and_then(Value::as_array);
     list.into_iter().flatten().filter_map(Value::as_str)
 }
 
@@ -271,6 +272,6 @@ fn sysctls(pod: &Pod<'_>, version: u32) -> Option<Violation> {
 
 fn host_process(pod: &Pod<'_>, _: u32) -> Option<Violation> {
     let setters =
-        pod.setters(|context| context.pointer("/windowsOptions/hostProcess") == Some(&Value::Bool(true)))?;
+        pod.setters(|context| context.at("/windowsOptions/hostProcess") == Some(&Value::Bool(true)))?;
     found("hostProcess", format!("{setters} must not set securityContext.windowsOptions.hostProcess=true"))
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use crate::pointer::Reach;
+
 /// A pod, or the description of one.
 #[derive(Debug)]
 pub(super) struct Pod<'p> {
@@ -17,12 +19,12 @@ impl<'p> Pod<'p> {
         let spec = pod.get("spec").unwrap_or(&Value::Null);
         let lists = ["initContainers", "containers", "ephemeralContainers"].into_iter();
         let containers = lists.filter_map(|list| spec.get(list)?.as_array()).flatten().collect();
-        let annotations = pod.pointer("/metadata/annotations").unwrap_or(&Value::Null);
+        let annotations = pod.at("/metadata/annotations").unwrap_or(&Value::Null);
         Self { annotations, spec, containers }
     }
 
     pub(super) fn is_windows(&self) -> bool {
-        self.spec.pointer("/os/name").is_some_and(|name| name == "windows")
+        self.spec.at("/os/name").is_some_and(|name| name == "windows")
     }
 
     /// The names of the containers of which this is true.

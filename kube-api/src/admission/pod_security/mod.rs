@@ -19,6 +19,7 @@ use serde_json::Value;
 use super::{Admission, Lookup, Operation, Review, namespace, notes};
 use crate::error::{Error, Result};
 use crate::object::{meta, text};
+use crate::pointer::Reach;
 use containers::Pod;
 use standard::{Level, Policy, Standard};
 
@@ -101,7 +102,7 @@ impl Admission for PodSecurity {
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
         let Some(place) = pod_place(review) else { return self.labels(review, object, old) };
-        let (is_pod, pod) = (place.is_empty(), object.pointer(place).unwrap_or_default());
+        let (is_pod, pod) = (place.is_empty(), object.at(place).unwrap_or_default());
         if is_pod && old.is_some_and(|old| !is_significant(pod, old)) {
             return Ok(());
         }

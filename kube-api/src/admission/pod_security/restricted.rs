@@ -6,6 +6,7 @@ use super::Violation;
 use super::baseline::{added, is_unconfined, unconfined, volumes};
 use super::containers::{Pod, context, distinct, plural, quoted, several, uses};
 use super::standard::Check;
+use crate::pointer::Reach;
 
 /// In the order in which they are told.
 pub(super) const CHECKS: &[Check] = &[
@@ -38,7 +39,7 @@ fn escalation(pod: &Pod<'_>, version: u32) -> Option<Violation> {
 fn capabilities(pod: &Pod<'_>, version: u32) -> Option<Violation> {
     const KEPT: &str = "NET_BIND_SERVICE";
     let drops_all = |container: &Value| {
-        let dropped = context(container).pointer("/capabilities/drop").and_then(Value::as_array);
+        let dropped = context(container).at("/capabilities/drop").and_then(Value::as_array);
         dropped.is_some_and(|dropped| dropped.iter().any(|name| name == "ALL"))
     };
     let keeping = pod.which(|container| !drops_all(container));

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::containers::Pod;
 use super::{Violation, baseline, restricted};
 use crate::field::FieldError;
+use crate::pointer::Reach;
 
 /// From everything to little.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,7 +129,7 @@ impl Policy {
 
     /// What to tell somebody who labels a namespace that nobody looks at.
     pub(super) fn ignored(&self, name: &str, namespace: &Value) -> Option<String> {
-        let labels = namespace.pointer("/metadata/labels").unwrap_or(&Value::Null);
+        let labels = namespace.at("/metadata/labels").unwrap_or(&Value::Null);
         let modes = [("enforce", self.enforce), ("audit", self.audit), ("warn", self.warn)];
         let given = modes.iter().filter(|(mode, standard)| {
             let label = |suffix: &str| labels.get(format!("{PREFIX}{mode}{suffix}")).is_some();

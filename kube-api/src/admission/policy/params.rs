@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::super::matching::Write;
 use crate::convert;
 use crate::object::text;
+use crate::pointer::Reach;
 use crate::selector::LabelSelector;
 
 /// The kind of a policy's parameters.
@@ -73,7 +74,7 @@ pub(super) async fn collect(
         Some(selector) => {
             let selector = selector.as_ref().map_err(Clone::clone)?;
             let all = write.lookup.list(group, plural, namespace).await.map_err(|error| error.to_string())?;
-            let labels = |object: &Value| object.pointer("/metadata/labels").cloned().unwrap_or_default();
+            let labels = |object: &Value| object.at("/metadata/labels").cloned().unwrap_or_default();
             all.into_iter().filter(|object| selector.matches_object(&labels(object))).collect()
         }
         None => {

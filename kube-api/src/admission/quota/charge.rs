@@ -9,6 +9,7 @@ use super::super::totals::{Amounts, amounts};
 use super::scope::{covers, is_same};
 use super::usage::{Name, add, is_about, usage};
 use crate::object::{field_mut, meta, text};
+use crate::pointer::Reach;
 
 /// An object that comes, changes or goes.
 #[derive(Debug, Clone, Copy)]
@@ -32,7 +33,7 @@ impl Change<'_> {
 
 /// The names that a quota limits and that are about a kind, of which its status does not say yet how much is used.
 pub(crate) fn uncounted(quota: &Value, kind: Name<'_>) -> Vec<String> {
-    let of = |pointer: &str| amounts(quota.pointer(pointer).unwrap_or(&Value::Null));
+    let of = |pointer: &str| amounts(quota.at(pointer).unwrap_or(&Value::Null));
     let (hard, used) = (of("/status/hard"), of("/status/used"));
     let limited = of("/spec/hard").into_keys().filter(|name| is_about(kind, name));
     limited.filter(|name| !hard.contains_key(name) || !used.contains_key(name)).collect()
@@ -52,7 +53,7 @@ pub(crate) fn count<'o>(
             add(&mut sums, name, amount);
         }
     }
-    let limits = quota.pointer("/spec/hard").cloned().unwrap_or_default();
+    let limits = quota.at("/spec/hard").cloned().unwrap_or_default();
     for name in names {
         let sum = sums.get(name).map(ToString::to_string).unwrap_or_default();
         for (list, amount) in [("hard", limits[name].clone()), ("used", sum.into())] {
@@ -68,7 +69,7 @@ pub(crate) fn count<'o>(
 /// Why the change must not happen.
 pub(crate) fn charge(quota: &Value, change: &Change<'_>) -> Result<Option<Value>, String> {
     let Change { kind, now, .. } = *change;
-    let of = |pointer: &str| amounts(quota.pointer(pointer).unwrap_or(&Value::Null));
+    let of = |pointer: &str| amounts(quota.at(pointer).unwrap_or(&Value::Null));
     let (hard, used) = (of("/status/hard"), of("/status/used"));
     let covered = |object: Option<&Value>| {
         let object = object.filter(|object| covers(quota, kind, object));
@@ -124,9 +125,8 @@ pub(crate) fn charge(quota: &Value, change: &Change<'_>) -> Result<Option<Value>
 fn undeclared(pod: &Value, names: &[&String]) -> Option<String> {
     const DEMANDED: [&str; 6] =
         ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
-    let list =
-        |key: &str| pod.pointer(&format!("/spec/{key}")).and_then(Value::as_array).into_iter().flatten();
-    let whole = pod.pointer("/spec/resources").and_then(Value::as_object);
+    let list = |key: &str| pod.at(&format!("/spec/{key}")).and_then(Value::as_array).into_iter().flatten();
+    let whole = pod.at("/spec/resources").and_then(Value::as_object);
     if whole
         .is_some_and(|lists| lists.values().any(|list| list.as_object().is_some_and(|list| !list.is_empty())))
     {

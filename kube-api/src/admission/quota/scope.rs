@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::usage::Name;
+use crate::pointer::Reach;
 
 /// Where scopes look, besides the specification of an object.
 const STATUS: [&str; 3] = [
@@ -13,7 +14,7 @@ const STATUS: [&str; 3] = [
 
 /// Whether two versions of an object are in the same scopes, whatever these are.
 pub(super) fn is_same(old: &Value, new: &Value) -> bool {
-    old.get("spec") == new.get("spec") && STATUS.iter().all(|place| old.pointer(place) == new.pointer(place))
+    old.get("spec") == new.get("spec") && STATUS.iter().all(|place| old.at(place) == new.at(place))
 }
 
 /// Whether an object is in all the scopes of a quota.

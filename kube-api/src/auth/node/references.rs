@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::pointer::step;
+
 /// What a node may have to do with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum What {
@@ -20,21 +22,25 @@ pub(crate) enum What {
 const OF_POD: &[(What, &str)] = &[
     (What::Account, "serviceAccountName"),
     (What::Secret, "imagePullSecrets[].name"),
-    (What::Secret, "volumes[].secret.secretName"),
-    (What::Secret, "volumes[].projected.sources[].secret.name"),
-    (What::Secret, "volumes[].csi.nodePublishSecretRef.name"),
-    (What::Secret, "volumes[].azureFile.secretName"),
-    (What::Secret, "volumes[].cephfs.secretRef.name"),
-    (What::Secret, "volumes[].cinder.secretRef.name"),
-    (What::Secret, "volumes[].flexVolume.secretRef.name"),
-    (What::Secret, "volumes[].iscsi.secretRef.name"),
-    (What::Secret, "volumes[].rbd.secretRef.name"),
-    (What::Secret, "volumes[].scaleIO.secretRef.name"),
-    (What::Secret, "volumes[].storageos.secretRef.name"),
-    (What::ConfigMap, "volumes[].configMap.name"),
-    (What::ConfigMap, "volumes[].projected.sources[].configMap.name"),
-    (What::Claim, "volumes[].persistentVolumeClaim.claimName"),
     (What::ResourceClaim, "resourceClaims[].resourceClaimName"),
+];
+
+/// The same in each of its volumes.
+const OF_POD_VOLUME: &[(What, &str)] = &[
+    (What::Secret, "secret.secretName"),
+    (What::Secret, "projected.sources[].secret.name"),
+    (What::Secret, "csi.nodePublishSecretRef.name"),
+    (What::Secret, "azureFile.secretName"),
+    (What::Secret, "cephfs.secretRef.name"),
+    (What::Secret, "cinder.secretRef.name"),
+    (What::Secret, "flexVolume.secretRef.name"),
+    (What::Secret, "iscsi.secretRef.name"),
+    (What::Secret, "rbd.secretRef.name"),
+    (What::Secret, "scaleIO.secretRef.name"),
+    (What::Secret, "storageos.secretRef.name"),
+    (What::ConfigMap, "configMap.name"),
+    (What::ConfigMap, "projected.sources[].configMap.name"),
+    (What::Claim, "persistentVolumeClaim.claimName"),
 ];
 
 /// The same in each container.
@@ -45,7 +51,13 @@ const OF_CONTAINER: &[(What, &str)] = &[
     (What::ConfigMap, "envFrom[].configMapRef.name"),
 ];
 
-const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
+/// The lists of a specification, and where names are in their items.
+const LISTS: [(&str, &[(What, &str)]); 4] = [
+    ("volumes", OF_POD_VOLUME),
+    ("initContainers", OF_CONTAINER),
+    ("containers", OF_CONTAINER),
+    ("ephemeralContainers", OF_CONTAINER),
+];
 
 /// The secrets of a volume that its node needs, beside that of an Azure file share.
 const OF_VOLUME: [&str; 10] = [
@@ -63,14 +75,12 @@ const OF_VOLUME: [&str; 10] = [
 
 /// Tells everything in its own namespace that a pod's specification names.
 pub(crate) fn of_pod<'v>(spec: &'v Value, take: &mut impl FnMut(What, &'v str)) {
-    for (what, path) in OF_POD {
-        texts(spec, path, &mut |name| take(*what, name));
-    }
-    let containers = CONTAINERS.iter().filter_map(|list| spec.get(list)?.as_array()).flatten();
-    for container in containers {
-        for (what, path) in OF_CONTAINER {
-            texts(container, path, &mut |name| take(*what, name));
-        }
+    let mut look = |value, places: &[(What, &str)]| {
+        places.iter().for_each(|(what, path)| texts(value, path, &mut |name| take(*what, name)));
+    };
+    look(spec, OF_POD);
+    for (list, places) in LISTS {
+        spec.get(list).and_then(Value::as_array).into_iter().flatten().for_each(|item| look(item, places));
     }
 }
 
@@ -92,7 +102,7 @@ pub(super) fn secrets_of_volume(spec: &Value, home: &str) -> Vec<(String, String
 
 /// Tells every text at a path that is not empty.
 fn texts<'v>(value: &'v Value, path: &str, take: &mut impl FnMut(&'v str)) {
-    let (head, rest) = path.split_once('.').unwrap_or((path, ""));
+    let (head, rest) = step(path, b'.');
     let key = head.strip_suffix("[]").unwrap_or(head);
     let Some(found) = value.get(key) else { return };
     let items = if key == head {

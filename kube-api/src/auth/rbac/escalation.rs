@@ -12,6 +12,7 @@ use crate::admission::{Admission, Lookup, Operation, Review};
 use crate::auth::{Authorizer, Question, RuleList};
 use crate::error::{Error, Result, Target};
 use crate::object::{meta_mut, text};
+use crate::pointer::Reach;
 use crate::view::View;
 
 /// Fields that the garbage collector changes, which give nobody anything.
@@ -111,7 +112,7 @@ fn rules(role: &Value) -> Result<Vec<PolicyRule>> {
 }
 
 fn is_aggregated(role: &Value) -> bool {
-    let selectors = role.pointer("/aggregationRule/clusterRoleSelectors").and_then(Value::as_array);
+    let selectors = role.at("/aggregationRule/clusterRoleSelectors").and_then(Value::as_array);
     selectors.is_some_and(|selectors| !selectors.is_empty())
 }
 

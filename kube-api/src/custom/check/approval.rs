@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::field::FieldError;
 use crate::object::text;
+use crate::pointer::Reach;
 
 const ANNOTATION: &str = "api-approved.kubernetes.io";
 const ENHANCEMENT: &str = "see https://github.com/kubernetes/enhancements/pull/1111";
@@ -25,7 +26,7 @@ pub(in crate::custom) fn is_protected(group: &str) -> bool {
 }
 
 fn annotation(definition: &Value) -> &str {
-    let annotations = definition.pointer("/metadata/annotations");
+    let annotations = definition.at("/metadata/annotations");
     annotations
         .and_then(|annotations| annotations.get(ANNOTATION))
         .and_then(Value::as_str)

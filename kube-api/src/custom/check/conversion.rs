@@ -7,6 +7,7 @@ use crate::custom::definition::items;
 use crate::field::FieldError;
 use crate::kinds::names::dns1035_label;
 use crate::object::text;
+use crate::pointer::Reach;
 
 const PATH: &str = "spec.conversion";
 
@@ -17,7 +18,7 @@ pub(super) fn validate(spec: &Value) -> Vec<FieldError> {
     let strategy = text(conversion, "/strategy");
     let mut errors: Vec<FieldError> =
         one_of("spec.conversion.strategy", strategy, &["None", "Webhook"]).into_iter().collect();
-    let client = conversion.pointer("/webhook/clientConfig").filter(|client| client.is_object());
+    let client = conversion.at("/webhook/clientConfig").filter(|client| client.is_object());
     let versions = items(conversion, "/webhook/conversionReviewVersions");
     if strategy == "Webhook" {
         errors.extend(client_errors(client));

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use super::definition::{is_in_condition, is_true, items, versions};
 use crate::field::FieldError;
 use crate::object::{field_mut, text};
+use crate::pointer::Reach;
 use crate::schema::{Definition, builtin};
 
 /// Fills in what a definition leaves out.
@@ -100,7 +101,7 @@ pub(crate) fn validate(definition: &Value) -> Vec<FieldError> {
     errors.extend(names::validate(spec.get("names").unwrap_or(&empty), "spec.names"));
     errors.extend(version::shared(spec));
     errors.extend(conversion::validate(spec));
-    let accepted = definition.pointer("/status/acceptedNames").unwrap_or(&empty);
+    let accepted = definition.at("/status/acceptedNames").unwrap_or(&empty);
     errors.extend(names::validate(accepted, "status.acceptedNames"));
     errors.extend(stored_versions(definition));
     errors.extend(approval::validate(definition));
@@ -119,7 +120,7 @@ pub(crate) fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
         &["group", "names/plural"]
     };
     let changed = fixed.iter().filter_map(|key| {
-        let [now, then] = [new, old].map(|definition| definition.pointer(&format!("/spec/{key}")));
+        let [now, then] = [new, old].map(|definition| definition.at(&format!("/spec/{key}")));
         let value = now.cloned().unwrap_or_default();
         let path = format!("spec.{}", key.replace('/', "."));
         (now != then).then(|| FieldError::invalid(path, value, "field is immutable"))
@@ -131,7 +132,7 @@ pub(crate) fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
 pub(crate) fn warnings(definition: &Value) -> Vec<String> {
     let mut found = Vec::new();
     for version in versions(definition) {
-        if let Some(schema) = version.pointer("/schema/openAPIV3Schema") {
+        if let Some(schema) = version.at("/schema/openAPIV3Schema") {
             schema::each(schema, &mut |schema| {
                 let format = text(schema, "/format");
                 if text(schema, "/type") == "string" && !super::values::is_known_format(format) {

@@ -8,6 +8,7 @@ use crate::custom::definition::{is_true, items};
 use crate::field::FieldError;
 use crate::kinds::names::dns1035_label;
 use crate::object::text;
+use crate::pointer::Reach;
 
 /// How many fields can be selected by.
 const MAX_SELECTABLE: usize = 8;
@@ -31,7 +32,7 @@ pub(super) fn all(spec: &Value) -> Vec<FieldError> {
     let (mut errors, versions) = (Vec::new(), items(spec, "/versions"));
     for (at, version) in versions.iter().enumerate() {
         let path = format!("spec.versions[{at}]");
-        if version.pointer("/schema/openAPIV3Schema").is_none_or(Value::is_null) {
+        if version.at("/schema/openAPIV3Schema").is_none_or(Value::is_null) {
             errors.push(FieldError::required(format!("{path}.schema.openAPIV3Schema"), ""));
         }
     }
@@ -88,10 +89,10 @@ fn about_all(versions: &[Value], detail: &str) -> FieldError {
 }
 
 fn one(version: &Value, part: &str, path: &str) -> Vec<FieldError> {
-    let has_status = version.pointer("/subresources/status").is_some_and(Value::is_object);
+    let has_status = version.at("/subresources/status").is_some_and(Value::is_object);
     match part {
         "schema" => {
-            let schema = version.pointer("/schema/openAPIV3Schema").filter(|schema| schema.is_object());
+            let schema = version.at("/schema/openAPIV3Schema").filter(|schema| schema.is_object());
             schema.map_or_else(Vec::new, |s| schema::root(s, &format!("{path}.openAPIV3Schema"), has_status))
         }
         "subresources" => scale(version, path),
@@ -132,7 +133,7 @@ fn json_path(path: String, given: &str, roots: &[&str], detail: &str) -> Option<
 }
 
 fn scale(version: &Value, path: &str) -> Vec<FieldError> {
-    let Some(scale) = version.pointer("/subresources/scale").filter(|scale| scale.is_object()) else {
+    let Some(scale) = version.at("/subresources/scale").filter(|scale| scale.is_object()) else {
         return Vec::new();
     };
     let rules: [(&str, &[&str], &str); 3] = [
@@ -172,7 +173,7 @@ fn column(column: &Value, path: &str) -> Vec<FieldError> {
 
 fn selectable(version: &Value, path: &str) -> Vec<FieldError> {
     let (mut errors, fields) = (Vec::new(), items(version, "/selectableFields"));
-    let schema = version.pointer("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
+    let schema = version.at("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
     for (at, field) in fields.iter().enumerate() {
         let (path, given) = (format!("{path}[{at}].jsonPath"), text(field, "/jsonPath"));
         let mut steps = given.strip_prefix('.').unwrap_or_default().split('.');

@@ -25,6 +25,7 @@ use crate::convert::Converter;
 use crate::error::{Error, Result};
 use crate::object::text;
 use crate::outbound::{Client, Target};
+use crate::pointer::Reach;
 
 /// How long a webhook may take for one answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,13 +48,13 @@ pub(super) struct Webhook {
 impl Webhook {
     /// What a definition says about converting, if a webhook does it.
     pub(super) fn new(definition: &Value, schemas: &Schemas) -> Option<Self> {
-        let conversion = definition.pointer("/spec/conversion")?;
+        let conversion = definition.at("/spec/conversion")?;
         if text(conversion, "/strategy") != "Webhook" {
             return None;
         }
         let mut versions = items(conversion, "/webhook/conversionReviewVersions").iter();
         let known = |version: &Value| ["v1", "v1beta1"].into_iter().find(|known| version == known);
-        let config = conversion.pointer("/webhook/clientConfig").unwrap_or(&Value::Null);
+        let config = conversion.at("/webhook/clientConfig").unwrap_or(&Value::Null);
         Some(Self {
             schemas: schemas.clone(),
             review: versions.find_map(known),

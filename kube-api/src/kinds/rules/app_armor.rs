@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::object_at;
 use super::pod::{CONTAINERS, items};
 use crate::kinds::validate::annotations::{APP_ARMOR, app_armor_of};
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 
 /// Gives containers without a profile the one that their annotation names, unless the whole pod has it.
 pub(super) fn fields_from_annotations(pod: &mut Value) {

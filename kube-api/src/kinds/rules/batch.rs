@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Rules, fill, object_at, pod, text, warnings};
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 
 pub(super) fn job() -> Rules {
     Rules { default, create, pods: "/spec/template", warnings: warnings::job, ..Rules::NONE }

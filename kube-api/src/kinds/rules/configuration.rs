@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use super::{Rules, fill, list, object_at, text, warnings};
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 
 pub(super) fn namespace() -> Rules {
     Rules { default: namespace_default, create: namespace_create, update: namespace_update, ..Rules::NONE }

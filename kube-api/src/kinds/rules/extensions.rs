@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Rules, object_at};
 use crate::kinds::validate::allocation::forget_released;
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 
 /// What these kinds have beyond their lines in the tables.
 pub(super) fn own(group: &str, kind: &str) -> Option<Rules> {

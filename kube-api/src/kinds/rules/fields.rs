@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 
 /// The object at a JSON pointer, made (with everything above it) when it is not there.
 pub(super) fn object_at<'v>(

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::pod::items;
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 
 /// Lists of keys, and what a selector demands of them.
 const KEYS: [(&str, &str); 2] = [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")];

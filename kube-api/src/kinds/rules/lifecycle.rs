@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::text;
 use crate::kinds::Lifecycle;
+use crate::pointer::Reach;
 
 /// Groups with the names of kinds in them.
 type Names = &'static [(&'static str, &'static str)];
@@ -77,6 +78,6 @@ pub(super) fn pod_grace(pod: &Value) -> Option<i64> {
     if text(pod, "/spec/nodeName").is_empty() || is_done {
         return None;
     }
-    let configured = pod.pointer("/spec/terminationGracePeriodSeconds").and_then(Value::as_i64);
+    let configured = pod.at("/spec/terminationGracePeriodSeconds").and_then(Value::as_i64);
     Some(configured.unwrap_or(SECONDS))
 }

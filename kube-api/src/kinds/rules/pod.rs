@@ -9,7 +9,7 @@ use super::defaults::Defaults;
 use super::reference::is_latest;
 use super::{Rules, app_armor, label_keys, list, tidy, warnings};
 use crate::admission::totals::{is_shared, of_containers};
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 use crate::quantity::Quantity;
 
 static SPEC: LazyLock<Defaults> = LazyLock::new(|| Defaults::of("PodSpec"));

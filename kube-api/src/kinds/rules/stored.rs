@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::{Rules, Strategy};
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 use crate::schema::FieldValidation;
 
 /// Puts back the part of `old` at this place if the new one means the same.

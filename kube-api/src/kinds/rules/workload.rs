@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Rules, pod, warnings};
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 
 fn default_template(object: &mut Value) {
     pod::default_template(object, "/spec/template");

@@ -71,10 +71,11 @@ mod tests;
 use serde_json::Value;
 
 use super::names;
+use crate::pointer::Reach;
 use check::{Check, Line};
 use checks::Checks;
 use errors::Errors;
-use path::{Path, ROOT, Reach, SPEC};
+use path::{Path, ROOT, SPEC};
 use selector::{label_selector, selector_of_template};
 
 pub(super) const PROTOCOLS: &[&str] = &["SCTP", "TCP", "UDP"];

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use serde_json::Value;
-
 /// The place of a value, as in `spec.containers[0].name`.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::kinds) struct Path<'p> {
@@ -86,17 +84,5 @@ impl From<Path<'_>> for String {
 impl From<&Path<'_>> for String {
     fn from(path: &Path<'_>) -> Self {
         path.to_string()
-    }
-}
-
-/// Following pointers without the copies that [`Value::pointer`] makes of every step.
-pub(in crate::kinds) trait Reach {
-    /// What lies at `/one/other`.
-    fn at(&self, pointer: &str) -> Option<&Value>;
-}
-
-impl Reach for Value {
-    fn at(&self, pointer: &str) -> Option<&Value> {
-        crate::object::at(self, pointer)
     }
 }

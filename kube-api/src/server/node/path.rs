@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::error::{Error, Result};
 use crate::field::FieldError;
 use crate::object::text;
+use crate::pointer::Reach;
 use crate::request::{Query, RequestInfo};
 
 /// The path and the query on the agent.
@@ -111,7 +112,7 @@ fn escape(text: &str, out: &mut String) {
 fn container(pod: &Value, pod_name: &str, asked: &str) -> Result<String> {
     let lists = ["containers", "initContainers", "ephemeralContainers"];
     let names_of = |list: &str| -> Vec<&str> {
-        let containers = pod.pointer(&format!("/spec/{list}")).and_then(Value::as_array);
+        let containers = pod.at(&format!("/spec/{list}")).and_then(Value::as_array);
         containers.into_iter().flatten().filter_map(|c| c["name"].as_str()).collect()
     };
     if !asked.is_empty() {

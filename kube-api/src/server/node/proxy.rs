@@ -17,6 +17,7 @@ use crate::body::Body;
 use crate::error::{self, Error, Result};
 use crate::node::{NodeAddress, NodeBody, NodeConnector, NodeError, forward, is_reachable, pass, reachable};
 use crate::object::text;
+use crate::pointer::Reach;
 use crate::request::RequestInfo;
 use crate::server::call::{Call, Incoming};
 use crate::server::{Inner, answer};
@@ -98,7 +99,7 @@ impl Inner {
             let at = self.registry.random_below(candidates.len() as u64);
             let (name, ip, number) = candidates.swap_remove(usize::try_from(at).unwrap_or_default());
             let pod = self.registry.lookup("", "pods", namespace, &name).await?;
-            let own = pod.as_ref().and_then(|pod| pod.pointer("/status/podIPs")).and_then(Value::as_array);
+            let own = pod.as_ref().and_then(|pod| pod.at("/status/podIPs")).and_then(Value::as_array);
             let is_own = own.into_iter().flatten().any(|own| own["ip"] == ip.as_str());
             if let (true, Ok(address)) = (is_own, ip.parse())
                 && is_reachable(address)

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::error::{Error, Result};
 use crate::object::{meta, text};
+use crate::pointer::Reach;
 
 /// Something that a request is passed on to.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,15 +44,15 @@ impl<'t> Target<'t> {
 
 /// The first port that a pod's containers name.
 pub(super) fn first_port(pod: &Value) -> String {
-    let containers = pod.pointer("/spec/containers").and_then(Value::as_array).into_iter().flatten();
-    let mut ports = containers.filter_map(|container| container.pointer("/ports/0/containerPort")?.as_u64());
+    let containers = pod.at("/spec/containers").and_then(Value::as_array).into_iter().flatten();
+    let mut ports = containers.filter_map(|container| container.at("/ports/0/containerPort")?.as_u64());
     ports.next().map(|port| port.to_string()).unwrap_or_default()
 }
 
 /// The name of the port that a service has under a number or name.
 pub(super) fn port_name(service: &Value, port: &str) -> Result<String> {
     let Ok(number) = port.parse::<u64>() else { return Ok(port.to_owned()) };
-    let ports = service.pointer("/spec/ports").and_then(Value::as_array);
+    let ports = service.at("/spec/ports").and_then(Value::as_array);
     let found = ports.into_iter().flatten().find(|port| port["port"].as_u64() == Some(number));
     let name = found.map(|port| text(port, "/name").to_owned());
     name.ok_or_else(|| {

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::{list, text};
 use crate::kinds::names;
 use crate::kinds::validate::is_new;
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 use crate::quantity::Quantity;
 
 pub(super) use network::{ENDPOINTS, endpoint_slice, endpoints, ingress, network_policy, node, service};

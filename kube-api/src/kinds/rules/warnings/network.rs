@@ -7,8 +7,8 @@ use serde_json::Value;
 use super::{list, text};
 use crate::kinds::validate::formats::{address, range};
 use crate::kinds::validate::is_new;
-use crate::kinds::validate::path::Reach;
 use crate::kinds::validate::path::{Path, ROOT, SPEC};
+use crate::pointer::Reach;
 
 pub(in crate::kinds::rules) const ENDPOINTS: &str =
     "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice";

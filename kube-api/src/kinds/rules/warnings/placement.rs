@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{list, text};
-use crate::kinds::validate::path::Reach;
+use crate::pointer::Reach;
 
 /// Labels of nodes that have other names.
 const LABELS: [(&str, &str); 8] = [

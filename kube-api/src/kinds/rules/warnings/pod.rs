@@ -9,8 +9,8 @@ use super::{annotations, claim_spec, files, fraction, gone, is_news, list, name,
 use crate::kinds::names;
 use crate::kinds::validate::annotations::{APP_ARMOR, SECCOMP, SECCOMP_OF_POD, app_armor_of};
 use crate::kinds::validate::path::Path;
-use crate::kinds::validate::path::Reach;
 use crate::kinds::validate::{each, is_new};
+use crate::pointer::Reach;
 
 /// People rarely change a pod, others do all the time: only new ones are looked at.
 pub(in crate::kinds::rules) fn pod(object: &Value) -> Vec<String> {
