@@ -9,6 +9,7 @@ use kube::Client;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -26,6 +27,7 @@ pub struct ControllerManager {
     metrics: Metrics,
     ready: watch::Sender<bool>,
     guests: Vec<Guest>,
+    decoders: Option<Handle>,
 }
 
 /// Wires a controller that is not in the table.
@@ -75,7 +77,17 @@ impl ControllerManager {
         let (signers, eviction_rates) = (BTreeMap::new(), EvictionRates::default());
         let (accounts, metrics) = (None, Metrics::default());
         let ready = watch::channel(false).0;
-        Self { client, config, signers, eviction_rates, accounts, metrics, ready, guests: Vec::new() }
+        Self {
+            client,
+            config,
+            signers,
+            eviction_rates,
+            accounts,
+            metrics,
+            ready,
+            guests: Vec::new(),
+            decoders: None,
+        }
     }
 
     /// Lets each controller act as the service account that upstream's has, so that it may do what its role says and no more. `client_of`
@@ -90,6 +102,12 @@ impl ControllerManager {
     #[must_use]
     pub fn counting(self, metrics: Metrics) -> Self {
         Self { metrics, ..self }
+    }
+
+    /// Decodes lists on the threads of this runtime, which has to outlast the manager: one that runs on a single thread starts sooner.
+    #[must_use]
+    pub fn decoding_on(self, runtime: Handle) -> Self {
+        Self { decoders: Some(runtime), ..self }
     }
 
     /// Signs certificates that were asked for and approved. Without an authority they are left to others.
@@ -157,7 +175,7 @@ impl ControllerManager {
         self.config.validate()?;
         let tasks = TaskTracker::new();
         let mut starter = Starter {
-            informers: Arc::new(Informers::lean(self.client, self.config.seed)),
+            informers: Arc::new(Informers::lean(self.client, self.config.seed, self.decoders)),
             config: self.config.clone(),
             signers: self.signers,
             eviction_rates: self.eviction_rates,

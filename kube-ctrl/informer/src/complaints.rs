@@ -40,7 +40,7 @@ impl Complaints {
         }
     }
 
-    /// That was the last page.
+    /// All pages have been read.
     pub(crate) fn listed(&mut self) {
         self.named.retain(|_, named| named.listed);
     }

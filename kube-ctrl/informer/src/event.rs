@@ -108,7 +108,10 @@ impl Source {
                             follower.reached(object.version());
                             Event::Applied(object)
                         }
-                        Err(error) => Event::Unreadable(Box::new(follower.unreadable(&at, &*error))),
+                        Err(error) => {
+                            follower.passed(&at);
+                            Event::Unreadable(Box::new(follower.unreadable(&at, &*error)))
+                        }
                     }
                 }
                 Told::Gone(at) => {

@@ -121,13 +121,14 @@ impl Follower {
             Place::Listed(version) => {
                 let version = std::mem::take(version);
                 (self.place, self.in_one) = (Place::Watching(version.clone()), false);
-                self.complaints.listed();
                 Ok(Some(Told::Listed(version)))
             }
             Place::Watching(version) => {
                 let lines = match &mut self.lines {
                     Some(lines) => lines,
                     None => {
+                        // Not before: the last pages may be read after the end of the list has been told.
+                        self.complaints.listed();
                         self.pace.begin().await;
                         self.lines.insert(self.source.watch(version, &mut self.pace.random).await?)
                     }
@@ -180,6 +181,16 @@ impl Follower {
         self.text.get(at.clone()).unwrap_or_default()
     }
 
+    /// Hands over the page of the object that was told last, and where the others are in it. They are not told.
+    pub(crate) fn take_page(&mut self) -> (String, std::vec::IntoIter<Range<usize>>) {
+        (std::mem::take(&mut self.text), std::mem::take(&mut self.page))
+    }
+
+    /// Takes a page back: it is the [`Follower::text`] until the next thing is asked for, and then room for another one.
+    pub(crate) fn return_page(&mut self, text: String) {
+        self.text = text;
+    }
+
     /// A watch goes on from here, should it break.
     pub(crate) fn reached(&mut self, version: Option<&str>) {
         self.place.reach(version.unwrap_or_default(), &mut self.pace);
@@ -203,7 +214,6 @@ impl Follower {
     /// An object could not be read. Names it, once for each version.
     pub(crate) fn unreadable(&mut self, at: &Range<usize>, error: &dyn std::error::Error) -> Unreadable {
         let object = Unreadable::new(self.text(at));
-        self.passed(at);
         self.complaints.name(&object, error);
         object
     }

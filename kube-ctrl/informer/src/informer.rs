@@ -3,6 +3,7 @@
 mod feed;
 mod follow;
 mod index;
+mod listing;
 mod state;
 
 use crate::{Key, Unreadable};

@@ -43,7 +43,8 @@
 //!
 //! # Rules
 //! - Every version of an object is decoded once, by the reader that the caller hands in. An [`Informer`] does not
-//!   decode what it knows from an earlier list or from the answer to a write, nor what is gone.
+//!   decode what it knows from an earlier list or from the answer to a write, nor what is gone. It decodes several
+//!   pages of a list at once, where there are threads for that ([`Source::decoded_on`]).
 //! - After a failure the next attempt comes after 50 ms, doubled each time up to 30 s, and up to twice as
 //!   long as chance has it. Where a server has forgotten the version, the new list comes after a second at
 //!   least.

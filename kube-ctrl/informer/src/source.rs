@@ -7,6 +7,7 @@ use futures::{AsyncBufRead, AsyncBufReadExt};
 use http::header::{ACCEPT_ENCODING, HeaderValue};
 use kube::api::{ListParams, WatchParams};
 use kube::{Client, Resource, core::Request};
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::wire::Stop;
@@ -47,6 +48,7 @@ pub struct Source {
     fields: Option<String>,
     whole: bool,
     seed: u64,
+    decoders: Option<Handle>,
 }
 
 impl std::fmt::Debug for Source {
@@ -62,7 +64,15 @@ impl Source {
     /// What is listed at a path of the API, such as `/api/v1/pods`. The seed decides the pauses after failures: give every client
     /// its own, so that a server that comes back is not asked by all of them at once.
     pub fn new(client: Client, path: impl Into<String>, seed: u64) -> Self {
-        Self { client, path: Request::new(path), labels: None, fields: None, whole: true, seed }
+        Self {
+            client,
+            path: Request::new(path),
+            labels: None,
+            fields: None,
+            whole: true,
+            seed,
+            decoders: None,
+        }
     }
 
     /// Every object of a kind.
@@ -89,6 +99,18 @@ impl Source {
     pub fn metadata_only(mut self) -> Self {
         self.whole = false;
         self
+    }
+
+    /// Lets an [`Informer`](crate::Informer) decode lists on the threads of this runtime, which has to outlast it. Default: on those of the
+    /// one that follows.
+    #[must_use]
+    pub fn decoded_on(mut self, runtime: Handle) -> Self {
+        self.decoders = Some(runtime);
+        self
+    }
+
+    pub(crate) fn decoders(&self) -> Handle {
+        self.decoders.clone().unwrap_or_else(Handle::current)
     }
 
     pub(crate) fn path(&self) -> &str {

@@ -15,7 +15,7 @@ mod tests;
 
 use crate::claim::{self, BY_CONTROLLER, Claim};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring, controller_of};
-use crate::{Result, pods};
+use crate::{Error, Result, pods};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::Pod;
@@ -49,14 +49,19 @@ impl DeploymentController {
         let (sets, pods): (Informer<ReplicaSet>, Informer<Pod>) = (informers.get(), informers.get());
         sets.index(BY_CONTROLLER, claim::controller_words);
         pods.index(BY_CONTROLLER, claim::controller_words);
+        // Pods take longest to list, and only `Recreate` looks at them.
+        informers.begin_without::<Pod>();
         Self { informers: informers.clone(), deployments: informers.get(), sets, pods }
     }
 
-    fn busy(&self, claim: &Claim<ReplicaSet>) -> Vec<String> {
+    fn busy(&self, claim: &Claim<ReplicaSet>) -> Result<Vec<String>> {
+        if !self.pods.is_synced() {
+            return Err(Error::Pending("pods are not synced".to_owned()));
+        }
         let uids = claim.members().into_iter().filter_map(|set| set.metadata.uid.clone());
         let has_pods =
             |uid: &String| self.pods.by_index(BY_CONTROLLER, uid).iter().any(|pod| !pods::is_terminal(pod));
-        uids.filter(has_pods).collect()
+        Ok(uids.filter(has_pods).collect())
     }
 }
 
@@ -94,7 +99,7 @@ impl Reconcile for DeploymentController {
         let name = || Key::new(&key.namespace, template::set_name(&deployment));
         let namesake = if is_there { None } else { self.sets.get(&name()) };
         // Nobody else waits for the last old pod.
-        let busy = if strategy::is_rolling(spec) { Vec::new() } else { self.busy(&claim) };
+        let busy = if strategy::is_rolling(spec) { Vec::new() } else { self.busy(&claim)? };
         Ok(Some(View { claim, namesake, busy, deployment: deployment.clone() }))
     }
 

@@ -14,6 +14,7 @@ use std::any::{Any, TypeId};
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -24,6 +25,8 @@ pub struct Informers {
     shared: Arc<Mutex<State>>,
     /// The kinds that were asked for here: all that this one's owner waits for.
     used: Mutex<HashMap<TypeId, Arc<dyn Erased>>>,
+    /// Those of them without which the owner begins.
+    late: Mutex<HashSet<TypeId>>,
     /// Whoever asks here gets whole objects.
     whole: bool,
 }
@@ -36,6 +39,7 @@ struct State {
     /// Informers waiting for [`Informers::start`].
     idle: Vec<Arc<dyn Erased>>,
     seed: u64,
+    decoders: Option<Handle>,
     directory: Arc<Directory>,
     /// The kinds whose objects are held whole; all if there is no list.
     whole: Option<HashSet<TypeId>>,
@@ -50,7 +54,8 @@ fn reader<K: Kind>(whole: bool) -> fn(&str) -> Result<K, ReadError> {
 trait Erased: Send + Sync {
     fn kind(&self) -> ApiResource;
     fn kind_id(&self) -> TypeId;
-    fn follow(self: Arc<Self>, client: Client, seed: u64, whole: bool) -> BoxFuture<'static, ()>;
+    fn path(&self) -> String;
+    fn follow(self: Arc<Self>, source: Source, whole: bool) -> BoxFuture<'static, ()>;
     fn absorb(&self, object: &str, whole: bool);
     fn absorb_deleted(&self, target: &Target);
     fn is_synced(&self) -> bool;
@@ -71,8 +76,12 @@ impl<K: Kind> Erased for Informer<K> {
         TypeId::of::<K>()
     }
 
-    fn follow(self: Arc<Self>, client: Client, seed: u64, whole: bool) -> BoxFuture<'static, ()> {
-        async move { self.follow_text(Source::all::<K>(client, seed), reader(whole)).await }.boxed()
+    fn path(&self) -> String {
+        K::url_path(&(), None)
+    }
+
+    fn follow(self: Arc<Self>, source: Source, whole: bool) -> BoxFuture<'static, ()> {
+        async move { self.follow_text(source, reader(whole)).await }.boxed()
     }
 
     fn absorb(&self, object: &str, whole: bool) {
@@ -145,19 +154,18 @@ impl Informers {
     /// Informers over a client; `seed` decides the jitter of their retries.
     pub fn new(client: Client, seed: u64) -> Self {
         let shared = Arc::new(Mutex::new(State { seed, ..State::default() }));
-        Self { client, shared, used: Mutex::default(), whole: true }
+        Self { client, shared, used: Mutex::default(), late: Mutex::default(), whole: true }
     }
 
     /// Informers that hold only what the controllers of this crate read, but for the kinds that others ask for.
-    pub(crate) fn lean(client: Client, seed: u64) -> Self {
-        let informers = Self { whole: false, ..Self::new(client, seed) };
-        informers.shared.lock().whole = Some(HashSet::new());
-        informers
+    pub(crate) fn lean(client: Client, seed: u64, decoders: Option<Handle>) -> Self {
+        let state = State { seed, decoders, whole: Some(HashSet::new()), ..State::default() };
+        Self { shared: Arc::new(Mutex::new(state)), whole: false, ..Self::new(client, seed) }
     }
 
     /// The same informers for one more user, who waits only for those that it asks for itself, and does all else with this client.
     pub(crate) fn share(&self, client: Client, whole: bool) -> Self {
-        Self { client, shared: self.shared.clone(), used: Mutex::default(), whole }
+        Self { client, shared: self.shared.clone(), used: Mutex::default(), late: Mutex::default(), whole }
     }
 
     /// The client of whoever these were made for. The caches are filled by the client of the first of all.
@@ -181,6 +189,11 @@ impl Informers {
         let erased: Arc<dyn Erased> = Arc::new(informer.clone());
         self.used.lock().insert(TypeId::of::<K>(), erased);
         informer
+    }
+
+    /// Lets a manager start this user's workers before a kind has been listed. They have to ask its informer whether it has.
+    pub(crate) fn begin_without<K: Kind>(&self) {
+        self.late.lock().insert(TypeId::of::<K>());
     }
 
     /// The informer of a kind, if somebody has asked for it.
@@ -217,8 +230,7 @@ impl Informers {
         read: fn(&str) -> Result<PartialObjectMeta, ReadError>,
         (tasks, shutdown): (&TaskTracker, &CancellationToken),
     ) {
-        let path = DynamicObject::url_path(resource, None);
-        let source = Source::new(self.client(), path, self.next_seed()).metadata_only();
+        let source = self.source(DynamicObject::url_path(resource, None)).metadata_only();
         let (informer, shutdown) = (informer.clone(), shutdown.clone());
         tasks.spawn(async move {
             shutdown.run_until_cancelled(informer.follow_text(source, read)).await;
@@ -235,8 +247,9 @@ impl Informers {
     pub fn start(&self, tracker: &TaskTracker, shutdown: &CancellationToken) {
         let idle = std::mem::take(&mut self.shared.lock().idle);
         for informer in idle {
-            let (seed, whole) = (self.next_seed(), self.shared.lock().holds_whole(informer.kind_id()));
-            let (following, shutdown) = (informer.follow(self.client(), seed, whole), shutdown.clone());
+            let (source, whole) =
+                (self.source(informer.path()), self.shared.lock().holds_whole(informer.kind_id()));
+            let (following, shutdown) = (informer.follow(source, whole), shutdown.clone());
             tracker.spawn(async move {
                 shutdown.run_until_cancelled(following).await;
             });
@@ -248,26 +261,27 @@ impl Informers {
         self.used.lock().values().all(|informer| informer.is_synced())
     }
 
-    /// Waits until every kind that was asked for here has been listed.
+    /// Waits until every kind that is needed here has been listed.
     pub(crate) async fn synced(&self) {
-        for informer in self.used() {
+        for informer in self.needed() {
             informer.synced().await;
         }
     }
 
-    /// Waits until every kind that was asked for here has been listed or is known to be missing; names those that are missing.
+    /// Waits until every kind that is needed here has been listed or is known to be missing; names those that are missing.
     pub(crate) async fn missing(&self) -> Vec<ApiResource> {
-        let used = self.used();
-        for informer in &used {
+        let needed = self.needed();
+        for informer in &needed {
             informer.settled().await;
         }
-        let mut missing: Vec<_> = used.iter().filter(|i| i.is_absent()).map(|i| i.kind()).collect();
+        let mut missing: Vec<_> = needed.iter().filter(|i| i.is_absent()).map(|i| i.kind()).collect();
         missing.sort_unstable_by(|a, b| a.kind.cmp(&b.kind));
         missing
     }
 
-    fn used(&self) -> Vec<Arc<dyn Erased>> {
-        self.used.lock().values().cloned().collect()
+    fn needed(&self) -> Vec<Arc<dyn Erased>> {
+        let late = self.late.lock();
+        self.used.lock().values().filter(|informer| !late.contains(&informer.kind_id())).cloned().collect()
     }
 
     /// Shows every object to every handler again.
@@ -304,10 +318,15 @@ impl Informers {
         self.shared.lock().erased.get(&name).cloned()
     }
 
-    fn next_seed(&self) -> u64 {
+    /// Each has a seed of its own.
+    fn source(&self, path: String) -> Source {
         let mut state = self.shared.lock();
         state.seed = state.seed.wrapping_add(1);
-        state.seed
+        let source = Source::new(self.client(), path, state.seed);
+        match state.decoders.clone() {
+            Some(runtime) => source.decoded_on(runtime),
+            None => source,
+        }
     }
 }
 
@@ -335,6 +354,6 @@ mod tests {
         for _ in 0..3 {
             informers.get::<Pod>();
         }
-        assert_eq!(informers.used().len(), 1);
+        assert_eq!(informers.needed().len(), 1);
     }
 }

@@ -7,6 +7,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::DeleteParams;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use tokio_util::sync::CancellationToken;
 
 on_both!(
     a_deployment_comes_up_and_says_so,
@@ -232,4 +233,38 @@ async fn a_service_follows_its_pods(server: Server) {
             slices.len() == 1 && slices[0].endpoints.is_empty()
         })
         .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_deployment_that_recreates_waits_for_the_list_of_pods() {
+    let cluster = Cluster::bare(Server::Real).await;
+    cluster.furnish(&[]).await;
+    let mut recreating = web(1);
+    (recreating["metadata"]["name"], recreating["spec"]["strategy"]) =
+        ("anew".into(), json!({"type": "Recreate"}));
+    cluster.create::<Deployment>(web(1)).await;
+    cluster.create::<Deployment>(recreating).await;
+    let (client, listing) = (cluster.client.clone(), CancellationToken::new());
+    let listed = listing.clone();
+    let slow = tower::service_fn(move |request: http::Request<kube::client::Body>| {
+        let (client, listed) = (client.clone(), listed.clone());
+        async move {
+            if request.uri().path() == "/api/v1/pods" {
+                listed.cancelled().await;
+            }
+            client.send(request).await
+        }
+    });
+    cluster
+        .run_controllers(
+            kube::Client::new(slow, "default"),
+            &["deployment-controller"],
+            CancellationToken::new(),
+        )
+        .await;
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    let sets = cluster.list::<ReplicaSet>().await;
+    assert!(sets.len() == 1 && sets[0].metadata.name.as_ref().unwrap().starts_with("web-"), "{sets:?}");
+    listing.cancel();
+    cluster.until("both have a set", || async { cluster.list::<ReplicaSet>().await.len() == 2 }).await;
 }

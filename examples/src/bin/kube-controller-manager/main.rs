@@ -18,6 +18,7 @@ use examples::{Failure, reach, roles};
 use flags::Flags;
 use kube_ctrl::Metrics;
 use prometheus_client::registry::Registry;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 const NAME: &str = "kube-controller-manager";
@@ -40,7 +41,7 @@ async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
     metrics.register(&mut registry);
     let (lease, thread) = (flags.election.lease(), thread::Thread::start()?);
     let leader = lease.as_ref().map(|_| master(&mut registry, NAME));
-    let manager = flags.manager(&config, &thread.runtime)?.counting(metrics);
+    let manager = flags.manager(&config, &thread.runtime)?.counting(metrics).decoding_on(Handle::current());
     let (working, leading) = (manager.ready(), Arc::new(AtomicBool::new(false)));
     let leads = Arc::clone(&leading);
     // Who waits for the lease does its work by waiting.

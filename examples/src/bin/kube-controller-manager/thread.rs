@@ -1,7 +1,7 @@
 //! The thread that controllers work in.
 //!
 //! They do little for each message, so that to be woken for it, and to hand it to another thread, costs more than the work. The lease and the
-//! health checks stay with the program's other threads, however busy this one is.
+//! health checks stay with the program's other threads, however busy this one is, and lists are decoded there.
 
 use std::time::Duration;
 

@@ -1,45 +1,38 @@
 //! Keeps a cache equal to what a source tells.
 
+use super::listing::{Listing, Read};
 use super::state::revision;
 use super::{Cached, Informer, Progress};
 use crate::follower::{Follower, Told};
-use crate::{Head, ReadError, Source, Unreadable};
+use crate::{ReadError, Source};
 use serde_json::value::RawValue;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// What a list has named so far, and what of it could not be read. Each object has a place of its own: a list of the objects themselves
-/// would need the memory of all of them once more.
-type Listed<K> = (Vec<Arc<K>>, Vec<Arc<Unreadable>>);
-
-/// Makes an object of its text.
-type Read<'a, K> = &'a (dyn Fn(&str) -> Result<K, ReadError> + Sync);
-
 impl<K: Cached> Informer<K> {
     /// Keeps the cache equal to what a source tells. It has no end; drop it to stop.
     pub async fn follow(&self, source: Source, read: fn(&RawValue) -> Result<K, ReadError>) {
-        self.run(source, &move |text| read(serde_json::from_str(text)?)).await;
+        self.run(source, Arc::new(move |text| read(serde_json::from_str(text)?))).await;
     }
 
     /// The same for a reader that finds out itself whether a text is JSON, which saves a pass over it.
     pub async fn follow_text(&self, source: Source, read: fn(&str) -> Result<K, ReadError>) {
-        self.run(source, &read).await;
+        self.run(source, Arc::new(read)).await;
     }
 
-    async fn run(&self, source: Source, read: Read<'_, K>) {
-        let (mut follower, mut list) = (Follower::new(source), None::<Listed<K>>);
+    async fn run(&self, source: Source, read: Read<K>) {
+        let decoders = source.decoders();
+        let (mut follower, mut list) = (Follower::new(source), None::<Listing<K>>);
         loop {
             match (follower.next().await, &mut list) {
-                (Told::Begun, list) => *list = Some(Listed::default()),
-                (Told::There(at), Some((items, unreadable))) => match self.listed(follower.text(&at), read) {
-                    Ok(object) => items.push(object),
-                    Err(error) => unreadable.push(Arc::new(follower.unreadable(&at, &*error))),
-                },
-                (Told::There(at), None) => self.watched(&mut follower, &at, read),
+                (Told::Begun, list) => *list = Some(Listing::new(decoders.clone())),
+                (Told::There(at), Some(list)) => list.add(self, &read, &mut follower, at).await,
+                (Told::There(at), None) => self.watched(&mut follower, &at, &read),
                 (Told::Gone(at), _) => self.forget(&follower.gone(&at)),
                 (Told::Listed(version), list) => {
-                    let (items, unreadable) = list.take().unwrap_or_default();
-                    self.take_list(items, &unreadable, revision(Some(&version)));
+                    let Some(mut list) = list.take() else { continue };
+                    list.leave(0, &mut follower).await;
+                    self.take_list(list.items, &list.unreadable, revision(Some(&version)));
                 }
                 (Told::Passed(version), _) => self.progress(revision(Some(&version))),
                 // What is in the cache stays: a server that starts may not know all its kinds yet.
@@ -48,14 +41,8 @@ impl<K: Cached> Informer<K> {
         }
     }
 
-    /// An object of a list. Every list but the first has mostly versions that are known.
-    fn listed(&self, text: &str, read: Read<'_, K>) -> Result<Arc<K>, ReadError> {
-        let known = self.is_synced().then(|| self.covering(&Head::of(text))).flatten();
-        known.map_or_else(|| read(text).map(Arc::new), Ok)
-    }
-
     /// Takes an object of a watch, which the answer to a write of ours may have brought already.
-    fn watched(&self, follower: &mut Follower, at: &Range<usize>, read: Read<'_, K>) {
+    fn watched(&self, follower: &mut Follower, at: &Range<usize>, read: &Read<K>) {
         let head = follower.passed(at);
         if self.covering(&head).is_some() {
             self.shared.state.write().forget_unreadable(|| head.key());

@@ -215,3 +215,28 @@ async fn no_version_is_decoded_twice() {
     assert_eq!(*READ.lock(), ["2", "1", "3", "5"]);
     assert_eq!(pods.list().len(), 3);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn pages_that_are_decoded_side_by_side_are_all_there_and_the_watch_begins_after_them() {
+    let page = |number: usize| {
+        let pods = (0..20).map(|at| super::pod(&format!("{number}-{at}"), "3"));
+        let items: Vec<_> = pods.chain([odd(&format!("odd-{number}"), "2")]).collect();
+        list("5", "more", &items)
+    };
+    let given_up = [list("4", "more", &[super::pod("old", "1")]), failure(410)];
+    let (source, asked) =
+        source(given_up.into_iter().chain((0..9).map(page)).chain([list("5", "", &[])]).collect());
+    let informer = Informer::<Pod>::default();
+    let watches = async {
+        while !asked.lock().last().is_some_and(|uri| uri.contains("watch=true")) {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
+    };
+    tokio::select! {
+        () = informer.follow(source, decode) => {}
+        () = watches => {}
+    }
+    assert_eq!((informer.list().len(), informer.get(&key("old"))), (180, None));
+    assert_eq!(unreadable(&informer), Vec::from_iter((0..9).map(|number| format!("ns/odd-{number}"))));
+    assert!(asked.lock().last().unwrap().ends_with("resourceVersion=5"), "{asked:?}");
+}

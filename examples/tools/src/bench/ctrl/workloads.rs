@@ -171,6 +171,9 @@ async fn restart(program: &Path, count: usize) -> Result<Vec<Figure>, Failure> {
     let sets = "/apis/apps/v1/namespaces/default/replicasets?labelSelector=app%3Dwaiting";
     program.until(stage.until(sets, |sets| !is_empty(sets))).await?;
     let first = started.elapsed();
+    // This takes the list of all pods, which the first does not.
+    program.until(stage.until(sets, |sets| sets["items"][0]["status"]["observedGeneration"] == 1)).await?;
+    let first_pod = started.elapsed();
     sleep(SETTLE).await;
     let (start, memory) = (program.cpu()?, program.memory()?);
     sleep(SETTLE).await;
@@ -178,6 +181,7 @@ async fn restart(program: &Path, count: usize) -> Result<Vec<Figure>, Failure> {
     let figure = |unit: &str, value| Figure::new(format!("restart-{count}-{unit}"), value);
     Ok(vec![
         figure("first-action-ms", first.as_secs_f64() * 1e3),
+        figure("first-pod-ms", first_pod.as_secs_f64() * 1e3),
         figure("cpu-ms", start * 1e3),
         figure("idle-cpu-ms-per-s", idle * 1e3 / SETTLE.as_secs_f64()),
         figure("bytes-per-object", (memory - empty) * 1024.0 * 1024.0 / count as f64),
