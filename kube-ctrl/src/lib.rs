@@ -39,6 +39,8 @@
 //!
 //! All controllers share one cache for each kind, the garbage collector too. A pod takes less than 10 KB there, all its
 //! indexes included: the growth of a process that gets 20,000 ordinary ones, as `tests/memory.rs` measures it.
+//! After a start each controller begins as soon as its own kinds have been listed. Of Deployments only those that
+//! recreate wait for pods.
 //!
 //! | module | what it is |
 //! |---|---|
