@@ -54,9 +54,11 @@ impl DeploymentController {
         Self { informers: informers.clone(), deployments: informers.get(), sets, pods }
     }
 
-    fn busy(&self, claim: &Claim<ReplicaSet>) -> Result<Vec<String>> {
+    async fn busy(&self, claim: &Claim<ReplicaSet>) -> Result<Vec<String>> {
         if !self.pods.is_synced() {
-            return Err(Error::Pending("pods are not synced".to_owned()));
+            // Back-off alone might come as late again. What was observed before the wait is old after it.
+            self.pods.synced().await;
+            return Err(Error::Pending("pods were not synced".to_owned()));
         }
         let uids = claim.members().into_iter().filter_map(|set| set.metadata.uid.clone());
         let has_pods =
@@ -99,7 +101,7 @@ impl Reconcile for DeploymentController {
         let name = || Key::new(&key.namespace, template::set_name(&deployment));
         let namesake = if is_there { None } else { self.sets.get(&name()) };
         // Nobody else waits for the last old pod.
-        let busy = if strategy::is_rolling(spec) { Vec::new() } else { self.busy(&claim)? };
+        let busy = if strategy::is_rolling(spec) { Vec::new() } else { self.busy(&claim).await? };
         Ok(Some(View { claim, namesake, busy, deployment: deployment.clone() }))
     }
 
