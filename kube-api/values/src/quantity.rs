@@ -174,16 +174,13 @@ fn scale(suffix: &str) -> Option<(i128, i32, Format)> {
 /// The magnitude in nanos: rounded up below one nano, capped above.
 fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     let fraction = fraction.trim_end_matches('0');
-    let digits = format!("{}{fraction}", whole.trim_start_matches('0'));
-    let digits = digits.trim_start_matches('0');
-    if digits.is_empty() {
+    let mut digits = whole.bytes().chain(fraction.bytes()).skip_while(|digit| *digit == b'0');
+    // 38 digits fit an i128; no more than the first 30 can matter below the cap.
+    let mantissa = digits.by_ref().take(30).fold(0, |sum, digit| sum * 10 + i128::from(digit - b'0'));
+    if mantissa == 0 {
         return 0;
     }
-    // 38 digits fit an i128; no more than the first 30 can matter below the cap.
-    let kept = digits.get(..30.min(digits.len())).unwrap_or(digits);
-    let dropped = i32::try_from(digits.len() - kept.len()).unwrap_or(i32::MAX);
-    let inexact = digits.len() > kept.len();
-    let mantissa: i128 = kept.parse().unwrap_or(i128::MAX);
+    let dropped = i32::try_from(digits.count()).unwrap_or(i32::MAX);
     let fraction_digits = i32::try_from(fraction.len()).unwrap_or(i32::MAX);
     let mut ten = 9_i32.saturating_add(dropped).saturating_sub(fraction_digits);
     let mut value = mantissa;
@@ -195,7 +192,7 @@ fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     } else {
         ten = ten.saturating_add(exponent);
     }
-    shift_ten(value, ten, inexact).min(MAX_NANOS)
+    shift_ten(value, ten, dropped > 0).min(MAX_NANOS)
 }
 
 fn shift_ten(value: i128, ten: i32, inexact: bool) -> i128 {
