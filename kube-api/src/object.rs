@@ -115,7 +115,7 @@ pub(crate) fn set_version(object: &mut Value, revision: Revision) {
 
 /// A text of the metadata, empty when absent.
 pub(crate) fn meta<'v>(object: &'v Value, key: &str) -> &'v str {
-    object.get("metadata").and_then(|m| m.get(key)).and_then(Value::as_str).unwrap_or_default()
+    object.field("metadata").and_then(|m| m.field(key)).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// The version that a client insists on; "0" is any, as none is.
@@ -172,7 +172,7 @@ pub(crate) fn is_deleting(object: &Value) -> bool {
 
 /// A list of texts in the metadata.
 pub(crate) fn meta_list<'v>(object: &'v Value, key: &str) -> Vec<&'v str> {
-    let list = object.get("metadata").and_then(|m| m.get(key)).and_then(Value::as_array);
+    let list = object.field("metadata").and_then(|m| m.field(key)).and_then(Value::as_array);
     list.into_iter().flatten().filter_map(Value::as_str).collect()
 }
 

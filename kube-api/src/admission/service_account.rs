@@ -44,11 +44,11 @@ impl Admission for ServiceAccount {
         let Some(spec) = object.get_mut("spec").filter(|s| s.is_object()) else { return Ok(()) };
         spec["serviceAccountName"] = name.as_str().into();
         spec["serviceAccount"] = name.as_str().into();
-        let secrets = account.get("imagePullSecrets").filter(|s| s.is_array());
-        if let (None, Some(secrets)) = (spec.get("imagePullSecrets"), secrets) {
+        let secrets = account.field("imagePullSecrets").filter(|s| s.is_array());
+        if let (None, Some(secrets)) = (spec.field("imagePullSecrets"), secrets) {
             spec["imagePullSecrets"] = secrets.clone();
         }
-        let wants = |object: &Value| object.get("automountServiceAccountToken").and_then(Value::as_bool);
+        let wants = |object: &Value| object.field("automountServiceAccountToken").and_then(Value::as_bool);
         if wants(spec).or(wants(&account)).unwrap_or(true) {
             let mut names = list(spec, "/volumes").iter().map(|volume| text(volume, "/name"));
             let known = names.find(|name| name.starts_with(VOLUME)).map(str::to_owned);
@@ -113,7 +113,7 @@ fn mirror(review: &Review<'_>, object: &Value) -> Result<()> {
     }
     let volumes = object.at("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
     let mut sources = volumes.filter_map(|volume| volume.at("/projected/sources")?.as_array()).flatten();
-    if sources.any(|source| source.get("serviceAccountToken").is_some()) {
+    if sources.any(|source| source.field("serviceAccountToken").is_some()) {
         let detail = "a mirror pod may not use ServiceAccountToken volume projections";
         return Err(Error::forbidden(review.target(), detail));
     }

@@ -7,6 +7,7 @@ use parking_lot::RwLock;
 use serde_json::Value;
 
 use super::{FeatureGates, Field, Gate, table};
+use crate::pointer::Reach;
 use crate::schema::{self, Definition, Type};
 
 /// The gates that are off, and where in the objects of each built-in kind their fields lie.
@@ -59,14 +60,14 @@ impl Dropped {
 
 impl Place {
     fn is_at(&self, holder: &Value) -> bool {
-        let holds = |field: &Value, inner| field.get(inner).is_some_and(|inner: &Value| inner != "");
-        holder.get(self.name).is_some_and(|field| self.holding.is_none_or(|inner| holds(field, inner)))
+        let holds = |value: &Value, inner| value.field(inner).is_some_and(|inner: &Value| inner != "");
+        holder.field(self.name).is_some_and(|field| self.holding.is_none_or(|inner| holds(field, inner)))
     }
 
     fn is_in(&self, value: &Value, way: &[Option<String>]) -> bool {
         match (value, way) {
             (Value::Array(list), _) => list.iter().any(|element| self.is_in(element, way)),
-            (_, [Some(name), rest @ ..]) => value.get(name).is_some_and(|next| self.is_in(next, rest)),
+            (_, [Some(name), rest @ ..]) => value.field(name).is_some_and(|next| self.is_in(next, rest)),
             (Value::Object(map), [None, rest @ ..]) => map.values().any(|next| self.is_in(next, rest)),
             _ => self.is_at(value),
         }

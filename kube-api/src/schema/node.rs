@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::parse;
 use super::zero::Zero;
+use crate::pointer::key;
 
 /// The type of a value.
 #[derive(Debug, Clone)]
@@ -147,7 +148,7 @@ impl Definition {
 
     /// The property of this name, and what becomes of a zero in it.
     pub(super) fn field(&self, name: &str) -> Option<(&Property, Zero)> {
-        let at = self.properties.binary_search_by(|p| p.name.as_str().cmp(name)).ok()?;
+        let at = self.properties.binary_search_by(|p| key(&p.name).cmp(key(name))).ok()?;
         Some((self.properties.get(at)?, self.zero(at)))
     }
 

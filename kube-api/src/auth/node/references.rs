@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::pointer::step;
+use crate::pointer::{Reach, step};
 
 /// What a node may have to do with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -80,21 +80,21 @@ pub(crate) fn of_pod<'v>(spec: &'v Value, take: &mut impl FnMut(What, &'v str)) 
     };
     look(spec, OF_POD);
     for (list, places) in LISTS {
-        spec.get(list).and_then(Value::as_array).into_iter().flatten().for_each(|item| look(item, places));
+        spec.field(list).and_then(Value::as_array).into_iter().flatten().for_each(|item| look(item, places));
     }
 }
 
 /// Namespaces and names of the secrets that a node needs for a volume; they are in the claim's namespace unless they say otherwise.
 pub(super) fn secrets_of_volume(spec: &Value, home: &str) -> Vec<(String, String)> {
     let text =
-        |value: &Value, key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
+        |value: &Value, key: &str| value.field(key).and_then(Value::as_str).unwrap_or_default().to_owned();
     let at_home = |namespace: String| if namespace.is_empty() { home.to_owned() } else { namespace };
     let mut secrets = Vec::new();
     for path in OF_VOLUME {
-        let reference = path.split('.').try_fold(spec, |value, key| value.get(key));
+        let reference = path.split('.').try_fold(spec, |value, key| value.field(key));
         secrets.extend(reference.map(|found| (at_home(text(found, "namespace")), text(found, "name"))));
     }
-    let share = spec.get("azureFile");
+    let share = spec.field("azureFile");
     secrets.extend(share.map(|share| (at_home(text(share, "secretNamespace")), text(share, "secretName"))));
     secrets.retain(|(_, name)| !name.is_empty());
     secrets
@@ -104,7 +104,7 @@ pub(super) fn secrets_of_volume(spec: &Value, home: &str) -> Vec<(String, String
 fn texts<'v>(value: &'v Value, path: &str, take: &mut impl FnMut(&'v str)) {
     let (head, rest) = step(path, b'.');
     let key = head.strip_suffix("[]").unwrap_or(head);
-    let Some(found) = value.get(key) else { return };
+    let Some(found) = value.field(key) else { return };
     let items = if key == head {
         std::slice::from_ref(found)
     } else {

@@ -50,7 +50,7 @@ fn default(pod: &mut Value) {
     {
         *grace = 1.into();
     }
-    let host_network = spec.get("hostNetwork") == Some(&Value::Bool(true));
+    let host_network = spec.field("hostNetwork") == Some(&Value::Bool(true));
     for key in ["containers", "initContainers"] {
         for container in items(spec, key) {
             requests_from_limits(container);
@@ -59,7 +59,7 @@ fn default(pod: &mut Value) {
             }
         }
     }
-    if spec.get("resources").is_some() {
+    if spec.field("resources").is_some() {
         shared_resources(spec);
     }
 }
@@ -149,7 +149,7 @@ fn requests_from_limits(container: &mut Value) {
 
 fn ports_on_host(container: &mut Value) {
     for port in items(container, "ports") {
-        let number = port.get("containerPort").cloned();
+        let number = port.field("containerPort").cloned();
         if let (Value::Object(map), Some(number)) = (port, number)
             && map.get("hostPort").is_none_or(|p| p == 0)
         {
@@ -162,7 +162,7 @@ fn ports_on_host(container: &mut Value) {
 fn create(pod: &mut Value) {
     label_keys::merge(pod);
     app_armor::fields_from_annotations(pod);
-    let class = quality_of_service(pod.get("spec").unwrap_or(&Value::Null));
+    let class = quality_of_service(pod.field("spec").unwrap_or(&Value::Null));
     let mut status = json!({"phase": "Pending", "qosClass": class});
     if !list(pod, "/spec/schedulingGates").is_empty() {
         status["conditions"] = json!([{
@@ -182,7 +182,7 @@ pub(in crate::kinds) fn quality_of_service(spec: &Value) -> &'static str {
     let (mut requests, mut limits) = (BTreeMap::new(), BTreeMap::new());
     let mut guaranteed = true;
     // A pod that has resources as a whole is judged by them.
-    let whole = spec.get("resources").map(|_| spec);
+    let whole = spec.field("resources").map(|_| spec);
     let containers = list(spec, "/containers").iter().chain(list(spec, "/initContainers"));
     for holder in whole.into_iter().chain(containers.filter(|_| whole.is_none())) {
         add(&mut requests, holder.at("/resources/requests"));

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 use super::check::Check::{AtLeast, Known, Required, Supported, Text, With};
-use super::{Check, Checks, Errors, Path, each, items, label_selector, names, number, text};
+use super::{Check, Checks, Errors, Path, Reach, each, items, label_selector, names, number, text};
 use crate::field::FieldError;
 
 const POLICIES: &[&str] = &["Honor", "Ignore"];
@@ -41,7 +41,7 @@ static SPREAD: LazyLock<Checks> = LazyLock::new(|| {
 
 /// The affinity of a pod's specification.
 pub(super) fn affinity(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    if let Some(affinity) = spec.get("affinity") {
+    if let Some(affinity) = spec.field("affinity") {
         AFFINITY.apply(errors, affinity, &path.to("affinity"));
     }
 }

@@ -11,7 +11,7 @@
 
 use serde_json::Value;
 
-use super::{Check, Errors, Line, Path, ROOT};
+use super::{Check, Errors, Line, Path, ROOT, Reach};
 
 /// A table, ready to be applied.
 #[derive(Debug)]
@@ -126,7 +126,7 @@ fn walk(nodes: &[Node], errors: &mut Errors, spot: Spot<'_>, path: &Path<'_>) {
 }
 
 fn enter(step: Step, inside: &[Node], errors: &mut Errors, from: Spot<'_>, path: &Path<'_>) {
-    let (value, old) = (&from.value[step.name], &from.old[step.name]);
+    let [value, old] = [from.value, from.old].map(|holder| holder.field(step.name).unwrap_or(&Value::Null));
     if !step.each {
         let is_end = value.is_null() && old.is_null() && !step.made;
         return walk(inside, errors, Spot { value, old, holder: from.value, is_end }, path);

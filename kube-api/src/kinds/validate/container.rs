@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::mounts::{devices, mounts};
 use super::requirements::{Owner, requirements};
 use super::{
-    Errors, PROTOCOLS, Path, each, environment, has, items, names, number, pod_spec, probe, restart,
+    Errors, PROTOCOLS, Path, Reach, each, environment, has, items, names, number, pod_spec, probe, restart,
     security, text,
 };
 use crate::field::FieldError;
@@ -48,7 +48,7 @@ fn container(errors: &mut Errors, container: &Value, path: &Path<'_>, pod: &Pod<
     mounts(errors, container, path, pod);
     devices(errors, container, path, pod);
     errors.one_of(container, path, "imagePullPolicy", &["Always", "IfNotPresent", "Never"]);
-    if let Some(resources) = container.get("resources") {
+    if let Some(resources) = container.field("resources") {
         requirements(errors, resources, &path.to("resources"), &Owner::Container(&pod.claims));
     }
     errors.one_of_if_given(container, path, "restartPolicy", &["Always", "Never", "OnFailure"]);
@@ -79,7 +79,7 @@ fn ports(errors: &mut Errors, container: &Value, path: &Path<'_>) {
 }
 
 fn resize_policy(errors: &mut Errors, container: &Value, path: &Path<'_>, restart_policy: &str) {
-    if container.get("resizePolicy").is_none() {
+    if container.field("resizePolicy").is_none() {
         return;
     }
     let list = path.to("resizePolicy");
@@ -141,7 +141,7 @@ fn init_container(errors: &mut Errors, container: &Value, path: &Path<'_>, pod: 
         return probe::hooks_and_probes(errors, container, path, pod.grace);
     }
     for key in ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"] {
-        if container.get(key).is_some() {
+        if container.field(key).is_some() {
             let detail = "may not be set for init containers without restartPolicy=Always";
             errors.add(FieldError::forbidden(path.to(key), detail));
         }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::downward::{FIELDS, field_reference, resource_reference};
 use super::formats::{self, Format};
-use super::{Errors, Path, container, each, has, names, text};
+use super::{Errors, Path, Reach, container, each, has, names, text};
 use crate::field::FieldError;
 
 /// Variables, and sources of many.
@@ -13,7 +13,7 @@ pub(super) fn variables(errors: &mut Errors, container: &Value, path: &Path<'_>)
         if errors.required(variable, &path, "name") {
             errors.format(&path, "name", text(variable, "name"), names::env_name);
         }
-        if let Some(source) = variable.get("valueFrom") {
+        if let Some(source) = variable.field("valueFrom") {
             value_from(errors, variable, source, &path.to("valueFrom"));
         }
     }
@@ -26,18 +26,18 @@ fn value_from(errors: &mut Errors, variable: &Value, source: &Value, path: &Path
     const SOURCES: [&str; 5] =
         ["fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef"];
     let given = SOURCES.iter().filter(|key| source.get(**key).is_some()).count();
-    if let Some(reference) = source.get("fieldRef") {
+    if let Some(reference) = source.field("fieldRef") {
         field_reference(errors, reference, &path.to("fieldRef"), FIELDS);
     }
-    if let Some(reference) = source.get("resourceFieldRef") {
+    if let Some(reference) = source.field("resourceFieldRef") {
         resource_reference(errors, reference, &path.to("resourceFieldRef"), false);
     }
     for key in ["configMapKeyRef", "secretKeyRef"] {
-        if let Some(reference) = source.get(key) {
+        if let Some(reference) = source.field(key) {
             key_reference(errors, reference, &path.to(key));
         }
     }
-    if let Some(reference) = source.get("fileKeyRef") {
+    if let Some(reference) = source.field("fileKeyRef") {
         file_reference(errors, reference, &path.to("fileKeyRef"));
     }
     let detail = match given {
@@ -75,7 +75,7 @@ fn env_from(errors: &mut Errors, source: &Value, path: &Path<'_>) {
     }
     let mut given = 0;
     for key in ["configMapRef", "secretRef"] {
-        let Some(reference) = source.get(key) else { continue };
+        let Some(reference) = source.field(key) else { continue };
         given += 1;
         let path = path.to(key);
         if errors.required(reference, &path, "name") {

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use serde_json::Value;
 
-use super::{Errors, Path, each, names, text};
+use super::{Errors, Path, Reach, each, names, text};
 use crate::field::FieldError;
 
 pub(super) fn label_keys(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
@@ -17,7 +17,7 @@ pub(super) fn label_keys(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
             term_keys(errors, term, &path);
         }
         for (path, weighted) in each(affinity, &path, "preferredDuringSchedulingIgnoredDuringExecution") {
-            if let Some(term) = weighted.get("podAffinityTerm") {
+            if let Some(term) = weighted.field("podAffinityTerm") {
                 term_keys(errors, term, &path.to("podAffinityTerm"));
             }
         }
@@ -39,12 +39,12 @@ fn term_keys(errors: &mut Errors, term: &Value, path: &Path<'_>) {
 }
 
 fn keys<'v>(term: &'v Value, field: &str) -> impl Iterator<Item = &'v str> {
-    term.get(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+    term.field(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
 fn well_formed(errors: &mut Errors, term: &Value, path: &Path<'_>, field: &str) {
     let path = path.to(field);
-    if term.get("labelSelector").is_none() && keys(term, field).next().is_some() {
+    if term.field("labelSelector").is_none() && keys(term, field).next().is_some() {
         errors.add(FieldError::forbidden(path, "must not be specified when labelSelector is not set"));
         return;
     }
@@ -56,8 +56,8 @@ fn well_formed(errors: &mut Errors, term: &Value, path: &Path<'_>, field: &str) 
 /// The path of this error lacks the field's name in upstream, too.
 fn not_in_selector(errors: &mut Errors, term: &Value, path: &Path<'_>) {
     let places: HashMap<_, _> = keys(term, "matchLabelKeys").enumerate().map(|(at, key)| (key, at)).collect();
-    let Some(selector) = term.get("labelSelector").filter(|_| !places.is_empty()) else { return };
-    let labels = selector.get("matchLabels").and_then(Value::as_object).into_iter().flatten();
+    let Some(selector) = term.field("labelSelector").filter(|_| !places.is_empty()) else { return };
+    let labels = selector.field("matchLabels").and_then(Value::as_object).into_iter().flatten();
     let mut named: BTreeSet<&str> = labels.map(|(key, _)| key.as_str()).collect();
     for (_, expression) in each(selector, path, "matchExpressions") {
         let key = text(expression, "key");

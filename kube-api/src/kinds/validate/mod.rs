@@ -87,20 +87,20 @@ pub(super) fn is_new(object: &Value) -> bool {
 
 /// The text of a field; empty when there is none.
 pub(super) fn text<'v>(object: &'v Value, key: &str) -> &'v str {
-    object.get(key).and_then(Value::as_str).unwrap_or_default()
+    object.field(key).and_then(Value::as_str).unwrap_or_default()
 }
 
 pub(super) fn number(object: &Value, key: &str) -> Option<i64> {
-    object.get(key).and_then(Value::as_i64)
+    object.field(key).and_then(Value::as_i64)
 }
 
 pub(super) fn is_true(object: &Value, key: &str) -> bool {
-    object.get(key) == Some(&Value::Bool(true))
+    object.field(key) == Some(&Value::Bool(true))
 }
 
 /// The elements of a list.
 pub(super) fn items<'v>(object: &'v Value, key: &str) -> &'v [Value] {
-    object.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+    object.field(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 
 /// The elements of a list with their paths.
@@ -114,5 +114,5 @@ pub(super) fn each<'v, 'p>(
 
 /// Whether a field is there.
 fn has(object: &Value, key: &str) -> bool {
-    !object[key].is_null()
+    object.field(key).is_some_and(|value| !value.is_null())
 }

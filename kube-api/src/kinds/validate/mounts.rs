@@ -94,7 +94,7 @@ pub(super) fn devices(errors: &mut Errors, container: &Value, path: &Path<'_>, p
             errors.add(FieldError::not_found(named, name));
         }
         let a_claim =
-            |volume: &&Value| volume.get("persistentVolumeClaim").or(volume.get("ephemeral")).is_some();
+            |volume: &&Value| volume.field("persistentVolumeClaim").or(volume.field("ephemeral")).is_some();
         let faults = [
             (!name.is_empty() && !names.insert(name), &named, name, "must be unique"),
             (

@@ -85,7 +85,7 @@ static CLASSES: LazyLock<Checks> = LazyLock::new(|| {
 
 fn pod(errors: &mut Errors, object: &Value, path: &Path<'_>) {
     annotations(errors, object, &path.to("metadata.annotations"));
-    match object.get("spec") {
+    match object.field("spec") {
         Some(spec) => pod_spec(errors, spec, SPEC, &Scope { is_pod: true, claims: &[] }),
         None => errors.add(FieldError::required("spec.containers", "")),
     }
@@ -102,7 +102,7 @@ pub(super) fn template(errors: &mut Errors, template: &Value, path: &Path<'_>, c
     errors.0.extend(metadata::labels(at("/metadata/labels"), &path.to("labels")));
     errors.0.extend(metadata::annotations(at("/metadata/annotations"), &path.to("annotations")));
     annotations(errors, template, &path.to("annotations"));
-    match template.get("spec") {
+    match template.field("spec") {
         Some(spec) => pod_spec(errors, spec, &path.to("spec"), &Scope { is_pod: false, claims }),
         None => errors.add(FieldError::required(path.to("spec.containers"), "")),
     }
@@ -127,20 +127,20 @@ fn pod_spec(errors: &mut Errors, spec: &Value, path: &Path<'_>, scope: &Scope<'_
         volumes,
         claims: resource_claims(errors, spec, path),
         grace: number(spec, "terminationGracePeriodSeconds"),
-        host_users: spec.get("hostUsers") != Some(&Value::Bool(false)),
+        host_users: spec.field("hostUsers") != Some(&Value::Bool(false)),
         is_pod: scope.is_pod,
         restart_policy: text(spec, "restartPolicy"),
     };
     containers(errors, spec, path, &pod);
-    if spec.at("/os/name").is_some_and(|name| name == "windows") && spec.get("resources").is_some() {
+    if spec.at("/os/name").is_some_and(|name| name == "windows") && spec.field("resources").is_some() {
         errors.add(FieldError::forbidden(path.to("resources"), "may not be set for a windows pod"));
-    } else if let Some(resources) = spec.get("resources") {
+    } else if let Some(resources) = spec.field("resources") {
         requirements(errors, resources, &path.to("resources"), &Owner::Pod);
         covers_containers(errors, spec, &path.to("resources"));
     }
     pod_spec::ports_on_host(errors, spec, path, scope.is_pod);
     POLICIES.apply(errors, spec, path);
-    errors.0.extend(metadata::labels(spec.get("nodeSelector"), &path.to("nodeSelector")));
+    errors.0.extend(metadata::labels(spec.field("nodeSelector"), &path.to("nodeSelector")));
     security::pod(errors, spec, path);
     affinity::affinity(errors, spec, path);
     pod_spec::dns_config(errors, spec, path);
@@ -176,7 +176,7 @@ fn resource_claims<'v>(errors: &mut Errors, spec: &'v Value, path: &Path<'_>) ->
             let fields = ["name", sources[0], sources[1]];
             errors.add(FieldError::invalid_struct(path, &fields, claim, detail));
         }
-        for source in sources.into_iter().filter(|source| claim.get(*source).is_some()) {
+        for source in sources.into_iter().filter(|source| claim.field(source).is_some()) {
             errors.format(&path, source, text(claim, source), names::dns1123_subdomain);
         }
     }

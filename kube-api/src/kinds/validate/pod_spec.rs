@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 use super::check::Check::{Text, With};
-use super::{Checks, Errors, Path, each, formats, items, names, number, text};
+use super::{Checks, Errors, Path, Reach, each, formats, items, names, number, text};
 use crate::field::FieldError;
 
 const TOLERATION_EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
@@ -36,7 +36,7 @@ pub(super) fn host_ports(errors: &mut Errors, containers: &[Value], path: &Path<
 
 /// In the node's network a container's port is the node's; in a template it may be left out.
 pub(super) fn ports_on_host(errors: &mut Errors, spec: &Value, path: &Path<'_>, is_pod: bool) {
-    if spec.get("hostNetwork") != Some(&Value::Bool(true)) {
+    if spec.field("hostNetwork") != Some(&Value::Bool(true)) {
         return;
     }
     for (path, container) in each(spec, path, "containers") {
@@ -88,7 +88,7 @@ pub(super) fn tolerations(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
             other => errors.add(FieldError::not_supported(path.to("operator"), other, operators)),
         }
         let effect = text(toleration, "effect");
-        if toleration.get("tolerationSeconds").is_some() && effect != "NoExecute" {
+        if toleration.field("tolerationSeconds").is_some() && effect != "NoExecute" {
             let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
             errors.add(FieldError::invalid(path.to("effect"), effect, detail));
         }
@@ -101,7 +101,7 @@ pub(super) fn dns_config(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
         [("nameservers", 3, "nameservers"), ("searches", 32, "search paths")];
     const MOST_CHARACTERS: usize = 2048;
     let none = text(spec, "dnsPolicy") == "None";
-    let Some(config) = spec.get("dnsConfig") else {
+    let Some(config) = spec.field("dnsConfig") else {
         if none {
             let detail = "must provide `dnsConfig` when `dnsPolicy` is None";
             errors.add(FieldError::required(path.to("dnsConfig"), detail));

@@ -2,18 +2,18 @@
 
 use serde_json::Value;
 
-use super::{Errors, Path, each, formats, number, text};
+use super::{Errors, Path, Reach, each, formats, number, text};
 use crate::field::FieldError;
 
 /// What containers may have that run as long as their pod. `grace`: seconds that the pod has to end.
 pub(super) fn hooks_and_probes(errors: &mut Errors, container: &Value, path: &Path<'_>, grace: Option<i64>) {
     for key in ["postStart", "preStop"] {
-        if let Some(value) = container["lifecycle"].get(key) {
+        if let Some(value) = container["lifecycle"].field(key) {
             handler(errors, value, &path.to("lifecycle").to(key), grace);
         }
     }
     for key in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        if let Some(value) = container.get(key) {
+        if let Some(value) = container.field(key) {
             probe(errors, value, &path.to(key), key == "readinessProbe");
         }
     }
@@ -46,7 +46,7 @@ fn probe(errors: &mut Errors, probe: &Value, path: &Path<'_>, readiness: bool) {
 fn handler(errors: &mut Errors, handler: &Value, path: &Path<'_>, grace: Option<i64>) {
     let mut found = false;
     for key in ["exec", "httpGet", "tcpSocket", "grpc", "sleep"] {
-        let Some(action) = handler.get(key) else { continue };
+        let Some(action) = handler.field(key) else { continue };
         let path = path.to(key);
         if found {
             errors.add(FieldError::forbidden(path, "may not specify more than 1 handler type"));
@@ -54,7 +54,7 @@ fn handler(errors: &mut Errors, handler: &Value, path: &Path<'_>, grace: Option<
         }
         found = true;
         match key {
-            "exec" if action.get("command").and_then(Value::as_array).is_none_or(Vec::is_empty) => {
+            "exec" if action.field("command").and_then(Value::as_array).is_none_or(Vec::is_empty) => {
                 errors.add(FieldError::required(path.to("command"), ""));
             }
             "exec" => {}
@@ -63,7 +63,7 @@ fn handler(errors: &mut Errors, handler: &Value, path: &Path<'_>, grace: Option<
                 if key == "httpGet" {
                     errors.required(action, &path, "path");
                 }
-                errors.port_or_name(action.get("port").unwrap_or(&Value::Null), &path.to("port"));
+                errors.port_or_name(action.field("port").unwrap_or(&Value::Null), &path.to("port"));
                 if key == "httpGet" {
                     http(errors, action, &path);
                 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use super::resources::{CONTAINER, container_resource_name, is_native, is_whole, resource_name};
-use super::{Errors, Path, each, names, text};
+use super::{Errors, Path, Reach, each, names, text};
 use crate::admission::totals::of_containers;
 use crate::field::FieldError;
 use crate::quantity::Quantity;
@@ -22,7 +22,7 @@ pub(super) enum Owner<'a> {
 const OF_PODS: [&str; 2] = ["cpu", "memory"];
 
 pub(super) fn requirements(errors: &mut Errors, resources: &Value, path: &Path<'_>, owner: &Owner<'_>) {
-    let list = |name: &str| resources.get(name).and_then(Value::as_object).filter(|list| !list.is_empty());
+    let list = |name: &str| resources.field(name).and_then(Value::as_object).filter(|list| !list.is_empty());
     let (limits, requests) = (list("limits"), list("requests"));
     for (key, list) in [("limits", limits), ("requests", requests)] {
         for (name, amount) in list.into_iter().flatten() {
@@ -38,7 +38,7 @@ pub(super) fn requirements(errors: &mut Errors, resources: &Value, path: &Path<'
     }
     match owner {
         Owner::Container(claims) => devices(errors, resources, path, claims),
-        Owner::Pod if resources.get("claims").is_some() => {
+        Owner::Pod if resources.field("claims").is_some() => {
             let detail = "claims may not be set for Resources at pod-level";
             errors.add(FieldError::forbidden(path.to("claims"), detail));
         }

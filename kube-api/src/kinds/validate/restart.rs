@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Errors, Path, each, has, items, text};
+use super::{Errors, Path, Reach, each, has, items, text};
 use crate::field::FieldError;
 
 const RULES: &str = "restartPolicyRules";
@@ -22,7 +22,7 @@ pub(super) fn rules(errors: &mut Errors, container: &Value, path: &Path<'_>) {
         // `RestartAllContainers` belongs to a feature that upstream has turned off.
         errors.one_of_if_given(rule, &path, "action", &["Restart"]);
         let at = path.to("exitCodes");
-        match rule.get("exitCodes") {
+        match rule.field("exitCodes") {
             None => errors.add(FieldError::required(at, "must be specified")),
             Some(codes) => {
                 errors.one_of_if_given(codes, &at, "operator", &["In", "NotIn"]);

@@ -55,14 +55,16 @@ fn is_empty(context: &Value) -> bool {
 
 /// The security context of one container. `host_users`: it has the node's users, and not its own.
 pub(super) fn container(errors: &mut Errors, container: &Value, path: &Path<'_>, host_users: bool) {
-    let Some(context) = container.get("securityContext").filter(|context| !is_empty(context)) else { return };
+    let Some(context) = container.field("securityContext").filter(|context| !is_empty(context)) else {
+        return;
+    };
     let path = path.to("securityContext");
     CONTAINER.apply(errors, context, &path);
     if host_users && text(context, "procMount") == "Unmasked" {
         let detail = "`hostUsers` must be false to use `Unmasked`";
         errors.add(FieldError::invalid(path.to("procMount"), "Unmasked", detail));
     }
-    if context.get("allowPrivilegeEscalation") != Some(&Value::Bool(false)) {
+    if context.field("allowPrivilegeEscalation") != Some(&Value::Bool(false)) {
         return;
     }
     let mut refuse = |what: &str| {
@@ -95,7 +97,7 @@ const CONTEXT: [&str; 12] = [
 fn seccomp(errors: &mut Errors, profile: &Value, path: &Path<'_>) {
     let at = path.to("localhostProfile");
     profile_type(errors, profile, path, "seccompProfile");
-    match (text(profile, "type"), profile.get("localhostProfile")) {
+    match (text(profile, "type"), profile.field("localhostProfile")) {
         ("Localhost", None) => {
             errors.add(FieldError::required(at, "must be set when seccomp type is Localhost"));
         }
@@ -114,7 +116,7 @@ fn app_armor(errors: &mut Errors, profile: &Value, path: &Path<'_>) {
     const MAX: usize = 4095;
     let at = path.to("localhostProfile");
     profile_type(errors, profile, path, "appArmorProfile");
-    let name = profile.get("localhostProfile").and_then(Value::as_str);
+    let name = profile.field("localhostProfile").and_then(Value::as_str);
     match (text(profile, "type"), name) {
         ("Localhost", None | Some("")) => {
             errors.add(FieldError::required(at, "must be set when AppArmor type is Localhost"));
@@ -216,7 +218,7 @@ fn namespace(name: &str) -> Option<Namespace> {
 
 /// With users of its own a pod shares none of the node's other namespaces.
 pub(super) fn own_users(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    if spec.get("hostUsers") != Some(&Value::Bool(false)) {
+    if spec.field("hostUsers") != Some(&Value::Bool(false)) {
         return;
     }
     let detail = "when `hostUsers` is false";

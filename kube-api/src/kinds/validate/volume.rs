@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::check::Check::{AtLeast, AtMost};
 use super::downward::{FILE_FIELDS, field_reference, resource_reference};
-use super::{Checks, Errors, Line, Path, each, formats, items, names, source, text};
+use super::{Checks, Errors, Line, Path, Reach, each, formats, items, names, source, text};
 use crate::field::FieldError;
 
 /// The volumes of a pod's specification; answers those that containers can use, by name.
@@ -55,7 +55,7 @@ fn file(errors: &mut Errors, holder: &Value, path: &Path<'_>) {
 pub(super) fn key_to_path(errors: &mut Errors, item: &Value, path: &Path<'_>) {
     errors.required(item, path, "key");
     file(errors, item, path);
-    if let Some(value) = item.get("mode") {
+    if let Some(value) = item.field("mode") {
         mode(errors, value, &path.to("mode"));
     }
 }
@@ -63,7 +63,7 @@ pub(super) fn key_to_path(errors: &mut Errors, item: &Value, path: &Path<'_>) {
 /// A field and the file it becomes. The path is the volume's, as in upstream.
 fn downward_file(errors: &mut Errors, item: &Value, path: &Path<'_>) {
     file(errors, item, path);
-    match (item.get("fieldRef"), item.get("resourceFieldRef")) {
+    match (item.field("fieldRef"), item.field("resourceFieldRef")) {
         (None, None) => {
             errors.add(FieldError::required(path, "one of fieldRef and resourceFieldRef is required"));
         }
@@ -78,7 +78,7 @@ fn downward_file(errors: &mut Errors, item: &Value, path: &Path<'_>) {
             }
         }
     }
-    if let Some(value) = item.get("mode") {
+    if let Some(value) = item.field("mode") {
         mode(errors, value, &path.to("mode"));
     }
 }
@@ -94,7 +94,7 @@ pub(super) fn projected<'v>(errors: &mut Errors, volume: &'v Value, path: &Path<
             }
         };
         for key in ["secret", "configMap"] {
-            let Some(projection) = source.get(key) else { continue };
+            let Some(projection) = source.field(key) else { continue };
             let here = here.to(key);
             errors.required(projection, &here, "name");
             for (here, item) in each(projection, &here, "items") {
@@ -102,11 +102,11 @@ pub(super) fn projected<'v>(errors: &mut Errors, volume: &'v Value, path: &Path<
                 distinct(errors, item, text(projection, "name"));
             }
         }
-        for item in source.get("downwardAPI").map(|api| items(api, "items")).into_iter().flatten() {
+        for item in source.field("downwardAPI").map(|api| items(api, "items")).into_iter().flatten() {
             downward_file(errors, item, &here.to("downwardAPI"));
             distinct(errors, item, text(item, "path"));
         }
-        if let Some(token) = source.get("serviceAccountToken") {
+        if let Some(token) = source.field("serviceAccountToken") {
             TOKEN.apply(
                 errors,
                 &token["expirationSeconds"],

@@ -12,7 +12,7 @@ const MAX_USER: usize = 104;
 
 /// The `windowsOptions` of a security context.
 pub(super) fn options(errors: &mut Errors, options: &Value, path: &Path<'_>) {
-    let given = |key: &str| options.get(key).and_then(Value::as_str);
+    let given = |key: &str| options.field(key).and_then(Value::as_str);
     if let Some(name) = given("gmsaCredentialSpecName") {
         errors.format(path, "gmsaCredentialSpecName", name, names::dns1123_subdomain);
     }
@@ -153,7 +153,7 @@ const NOT_OF_LINUX: [&str; 1] = ["securityContext.windowsOptions"];
 
 /// The system that a pod names, and what it does not have.
 pub(super) fn system(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
-    let Some(os) = spec.get("os") else { return };
+    let Some(os) = spec.field("os") else { return };
     let (of_pods, of_containers, detail): (&[&str], &[&str], _) = match text(os, "name") {
         "" => return errors.add(FieldError::required(path.to("os.name"), "")),
         "linux" => (&NOT_OF_LINUX, &NOT_OF_LINUX, "windows options cannot be set for a linux pod"),
@@ -173,7 +173,7 @@ pub(super) fn system(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
 }
 
 fn is_given(holder: &Value, field: &str) -> bool {
-    match field.split('.').try_fold(holder, |holder, name| holder.get(name)) {
+    match field.split('.').try_fold(holder, |holder, name| holder.field(name)) {
         None | Some(Value::Null) => false,
         Some(Value::Bool(false)) => !matches!(field, "hostPID" | "hostIPC"),
         Some(Value::Array(list)) => !list.is_empty(),

@@ -17,6 +17,7 @@ mod tests;
 use serde_json::{Map, Value};
 
 use crate::level::DEFAULTS;
+use crate::pointer::key;
 use parse::{expand, rule};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -110,7 +111,7 @@ impl Rule {
         match self {
             Self::Fill(rule) => fill(rule, map),
             Self::Below(Step::Into(name), below) => {
-                map.get_mut(name).into_iter().for_each(|next| below.apply(next))
+                map.get_mut(key(name)).into_iter().for_each(|next| below.apply(next))
             }
             Self::Below(Step::Make(name), below) => {
                 let next = map.entry(name.as_str()).or_insert(Value::Null);
@@ -120,14 +121,14 @@ impl Rule {
                 below.apply(next);
             }
             Self::Below(Step::Each(name), below) => {
-                map.get_mut(name)
+                map.get_mut(key(name))
                     .and_then(Value::as_array_mut)
                     .into_iter()
                     .flatten()
                     .for_each(|item| below.apply(item));
             }
             Self::Below(Step::Where(field, value), below) => {
-                if map.get(field).and_then(Value::as_str).unwrap_or_default() == value.as_str() {
+                if map.get(key(field)).and_then(Value::as_str).unwrap_or_default() == value.as_str() {
                     below.0.iter().for_each(|rule| rule.apply(map));
                 }
             }
@@ -136,7 +137,7 @@ impl Rule {
 }
 
 fn fill(rule: &Fill, map: &mut Map<String, Value>) {
-    let unset = match map.get(&rule.field) {
+    let unset = match map.get(key(&rule.field)) {
         None | Some(Value::Null) => true,
         Some(Value::String(text)) => text.is_empty(),
         Some(Value::Number(n)) => rule.zero_is_unset && n.as_i64() == Some(0),

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value};
 
 use crate::kinds::validate::{items, text};
+use crate::pointer::Reach;
 
 /// The fields that give files, and what warnings call them.
 const SOURCES: [(&str, &str); 4] = [
@@ -57,7 +58,7 @@ fn covers(folder: &str, file: &str) -> bool {
 
 fn called((_, kind, source): File<'_>) -> String {
     source
-        .get("secretName")
-        .or(source.get("name"))
+        .field("secretName")
+        .or(source.field("name"))
         .map_or_else(|| kind.to_owned(), |name| format!("{kind} {name}"))
 }

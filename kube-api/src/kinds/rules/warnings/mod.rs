@@ -68,13 +68,13 @@ const MOUNT_OPTIONS: (&str, &str) = (
 /// Annotations that something else took the place of.
 fn annotations(object: &Value, path: &str, known: &[(&str, &str)]) -> Vec<String> {
     let given = object.at("/metadata/annotations").unwrap_or(&Value::Null);
-    let known = known.iter().filter(|(key, _)| given.get(*key).is_some());
+    let known = known.iter().filter(|(key, _)| given.field(key).is_some());
     known.map(|(key, message)| format!("{path}metadata.annotations[{key}]: {message}")).collect()
 }
 
 pub(super) fn claim(object: &Value) -> Vec<String> {
     let mut found = annotations(object, "", &[STORAGE_CLASS]);
-    found.extend(object.get("spec").into_iter().flat_map(|spec| claim_spec(spec, "spec")));
+    found.extend(object.field("spec").into_iter().flat_map(|spec| claim_spec(spec, "spec")));
     found
 }
 
@@ -112,7 +112,7 @@ const GONE: [(&str, &str); 9] = [
 /// The sources of one volume that are gone.
 fn gone(volume: &Value, path: impl std::fmt::Display) -> Vec<String> {
     let named = |source: &str| if source == "storageos" { "storageOS" } else { source }.to_owned();
-    let gone = GONE.iter().filter(|(source, _)| volume.get(*source).is_some());
+    let gone = GONE.iter().filter(|(source, _)| volume.field(source).is_some());
     gone.map(|(source, since)| format!("{path}.{}: {since}", named(source))).collect()
 }
 
@@ -125,7 +125,7 @@ pub(super) fn persistent_volume(object: &Value) -> Vec<String> {
                 .to_owned(),
         );
     }
-    found.extend(object.get("spec").into_iter().flat_map(|spec| gone(spec, "spec")));
+    found.extend(object.field("spec").into_iter().flat_map(|spec| gone(spec, "spec")));
     // Upstream says nothing about these two here.
     found.retain(|warning| !warning.starts_with("spec.flocker") && !warning.starts_with("spec.quobyte"));
     found

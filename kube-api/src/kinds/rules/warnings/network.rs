@@ -69,7 +69,7 @@ fn all(value: &Value, path: &Path<'_>, ways: &[&str]) -> Vec<String> {
 pub(in crate::kinds::rules) fn node(node: &Value) -> Vec<String> {
     let mut found = all(node, ROOT, &["spec.podCIDRs"]);
     let unused = "spec.externalID: this field is deprecated, and is unused by Kubernetes";
-    found.extend(node["spec"].get("externalID").map(|_| unused.to_owned()));
+    found.extend(node["spec"].field("externalID").map(|_| unused.to_owned()));
     found
 }
 
@@ -98,7 +98,7 @@ pub(in crate::kinds::rules) fn endpoint_slice(object: &Value) -> Vec<String> {
 }
 
 pub(in crate::kinds::rules) fn service(object: &Value) -> Vec<String> {
-    let spec = object.get("spec").unwrap_or(&Value::Null);
+    let spec = object.field("spec").unwrap_or(&Value::Null);
     let given = |key: &str| spec[key].as_str().is_some_and(|given| !given.is_empty());
     let outside = !list(spec, "/externalIPs").is_empty();
     let (ty, headless) = (text(spec, "/type"), text(spec, "/clusterIP") == "None");

@@ -36,11 +36,12 @@ fn renamed(label: &str) -> Option<&'static str> {
 /// Where the pod wants to be, by labels that have other names, or by selectors that select nothing.
 pub(super) fn placement(spec: &Value, path: &str) -> Vec<String> {
     let mut found = Vec::new();
-    for key in spec.get("nodeSelector").and_then(Value::as_object).into_iter().flat_map(serde_json::Map::keys)
+    for key in
+        spec.field("nodeSelector").and_then(Value::as_object).into_iter().flat_map(serde_json::Map::keys)
     {
         found.extend(renamed(key).map(|message| format!("{path}.nodeSelector[{key}]: {message}")));
     }
-    if let Some(affinity) = spec.get("affinity") {
+    if let Some(affinity) = spec.field("affinity") {
         node_affinity(&mut found, affinity, &format!("{path}.affinity.nodeAffinity"));
         pod_affinity(&mut found, affinity, &format!("{path}.affinity"));
     }
@@ -48,7 +49,7 @@ pub(super) fn placement(spec: &Value, path: &str) -> Vec<String> {
         let path = format!("{path}.topologySpreadConstraints[{at}]");
         let key = text(constraint, "/topologyKey");
         found.extend(renamed(key).map(|message| format!("{path}.topologyKey: {key} is {message}")));
-        if constraint.get("labelSelector").is_none() {
+        if constraint.field("labelSelector").is_none() {
             found.push(format!("{path}.labelSelector: {NOTHING}"));
         }
     }
@@ -66,7 +67,7 @@ fn node_affinity(found: &mut Vec<String>, affinity: &Value, path: &str) {
     let required = required.map(|(at, term)| (term, format!("{path}.{REQUIRED}.nodeSelectorTerms[{at}]")));
     let preferred = list(affinity, &format!("/nodeAffinity/{PREFERRED}")).iter().enumerate();
     let preferred = preferred.filter_map(|(at, term)| {
-        Some((term.get("preference")?, format!("{path}.{PREFERRED}[{at}].preference")))
+        Some((term.field("preference")?, format!("{path}.{PREFERRED}[{at}].preference")))
     });
     for (term, path) in required.chain(preferred) {
         for (at, demand) in list(term, "/matchExpressions").iter().enumerate() {
@@ -82,7 +83,7 @@ fn node_affinity(found: &mut Vec<String>, affinity: &Value, path: &str) {
 fn pod_affinity(found: &mut Vec<String>, affinity: &Value, path: &str) {
     for kind in ["podAffinity", "podAntiAffinity"] {
         for (at, term) in list(affinity, &format!("/{kind}/{REQUIRED}")).iter().enumerate() {
-            if term.get("labelSelector").is_none() {
+            if term.field("labelSelector").is_none() {
                 found.push(format!("{path}.{kind}.{REQUIRED}[{at}].labelSelector: {NOTHING}"));
             }
         }

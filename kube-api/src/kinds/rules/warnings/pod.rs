@@ -44,7 +44,7 @@ pub(in crate::kinds::rules) fn template(object: &Value) -> Vec<String> {
         found.push(format!("spec.revisionHistoryLimit: {advice}"));
     }
     for (at, claim) in list(object, "/spec/volumeClaimTemplates").iter().enumerate() {
-        let spec = claim.get("spec").into_iter();
+        let spec = claim.field("spec").into_iter();
         found.extend(spec.flat_map(|spec| claim_spec(spec, &format!("spec.volumeClaimTemplates[{at}]"))));
     }
     found
@@ -66,7 +66,7 @@ const DEAD: [(&str, &str); 3] = [
 /// A pod or a template; `path` is empty for a pod.
 pub(super) fn of_template(pod: &Value, path: &str) -> Vec<String> {
     let prefix = if path.is_empty() { String::new() } else { format!("{path}.") };
-    let spec = pod.get("spec").unwrap_or(&Value::Null);
+    let spec = pod.field("spec").unwrap_or(&Value::Null);
     let at = format!("{prefix}spec");
     let mut found = placement(spec, &at);
     found.extend(annotations(pod, &prefix, &DEAD));
@@ -85,7 +85,8 @@ pub(super) fn of_template(pod: &Value, path: &str) -> Vec<String> {
         of_container(&mut found, container, &|| format!("{at}.{path}"));
     }
     ports(&mut found, spec, &at);
-    if spec.get("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds < 0) {
+    if spec.field("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds < 0)
+    {
         found.push(format!(
             "{at}.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"
         ));
@@ -96,7 +97,7 @@ pub(super) fn of_template(pod: &Value, path: &str) -> Vec<String> {
 /// The containers with their places, in the order in which they come to run.
 fn containers(spec: &Value) -> impl Iterator<Item = (&Value, Place)> {
     ["initContainers", "containers", "ephemeralContainers"].into_iter().flat_map(move |key| {
-        let list = spec.get(key).and_then(Value::as_array).into_iter().flatten();
+        let list = spec.field(key).and_then(Value::as_array).into_iter().flatten();
         list.enumerate().map(move |(at, container)| (container, Place(key, at)))
     })
 }
@@ -170,7 +171,8 @@ fn profiles(pod: &Value, spec: &Value, prefix: &str) -> Vec<String> {
 fn of_container(found: &mut Vec<String>, container: &Value, path: &dyn Fn() -> String) {
     for resource in ["memory", "ephemeral-storage"] {
         for key in ["limits", "requests"] {
-            let amount = container.get("resources").and_then(|resources| resources.get(key)?.get(resource));
+            let amount =
+                container.field("resources").and_then(|resources| resources.field(key)?.field(resource));
             let Some(amount) = amount.filter(|amount| amount.as_str().is_some_and(|text| !is_plain(text)))
             else {
                 continue;
@@ -189,7 +191,7 @@ fn of_container(found: &mut Vec<String>, container: &Value, path: &dyn Fn() -> S
             continue;
         }
         let (value, before) = (text(variable, "/value"), format!("$({name})"));
-        if variable.get("valueFrom").is_some() || value == before || !value.contains(&before) {
+        if variable.field("valueFrom").is_some() || value == before || !value.contains(&before) {
             found.push(format!(
                 "{}.env[{at}]: hides previous definition of {name:?}, which may be dropped when using apply",
                 path()
@@ -223,7 +225,7 @@ fn ports(found: &mut Vec<String>, spec: &Value, path: &str) {
             return;
         }
         let port = here.0;
-        let number = port.get("containerPort").and_then(Value::as_i64);
+        let number = port.field("containerPort").and_then(Value::as_i64);
         let others: &mut Vec<usize> = alike.entry((number, text(port, "/protocol"))).or_default();
         for other in others.iter().filter_map(|other| ports.get(*other)) {
             let how = conflict(port, other.0).into_iter();
@@ -250,7 +252,7 @@ fn ports(found: &mut Vec<String>, spec: &Value, path: &str) {
 /// How two ports with the same number and protocol are in each other's way.
 fn conflict(port: &Value, other: &Value) -> Option<&'static str> {
     let [(address, on_host), (other_address, other_on_host)] = [port, other].map(|port| {
-        let given = |key: &str| port.get(key).filter(|value| **value != 0 && **value != "");
+        let given = |key: &str| port.field(key).filter(|value| **value != 0 && **value != "");
         (given("hostIP"), given("hostPort"))
     });
     if address == other_address && on_host == other_on_host {
