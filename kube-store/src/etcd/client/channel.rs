@@ -58,6 +58,7 @@ impl Channel {
     async fn send(self, head: Request<()>, message: Bytes) -> Result<Response<Body>, Status> {
         match self {
             Self::Own(line) => {
+                let _place = line.crowd.join();
                 let mut call = line.begin(head).await?;
                 call.body.send_data(message, true).map_err(broken)?;
                 answer(call.answer, call.waiting).await

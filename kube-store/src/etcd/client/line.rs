@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tonic::Status;
 use tonic::codegen::http::Request;
 
+use super::crowd::Crowd;
 use super::dialer::Dialer;
 
 /// How often a connection that is waited on is asked whether it is alive, and how long it may take to say so. etcd hangs up on clients that
@@ -40,6 +41,7 @@ pub(super) type Waiting = Arc<()>;
 /// See the module.
 pub(in crate::etcd) struct Line {
     pub(super) dialer: Dialer,
+    pub(super) crowd: Crowd,
     attempt: Mutex<Option<Attempt>>,
 }
 
@@ -53,7 +55,7 @@ pub(super) struct Call {
 impl Line {
     /// One that connects when it is first used.
     pub(super) fn new(dialer: Dialer) -> Self {
-        Self { dialer, attempt: Mutex::default() }
+        Self { dialer, crowd: Crowd::default(), attempt: Mutex::default() }
     }
 
     /// Waits until there is a connection.
@@ -87,11 +89,11 @@ impl Line {
     fn attempt(&self, ended: Option<&Attempt>) -> Attempt {
         let mut last = self.attempt.lock();
         last.take_if(|last| last.peek().is_some_and(Result::is_err) || ended.is_some_and(|e| e.ptr_eq(last)));
-        last.get_or_insert_with(|| connect(self.dialer.clone()).boxed().shared()).clone()
+        last.get_or_insert_with(|| connect(self.dialer.clone(), self.crowd.clone()).boxed().shared()).clone()
     }
 }
 
-async fn connect(dialer: Dialer) -> Result<Connection, Status> {
+async fn connect(dialer: Dialer, crowd: Crowd) -> Result<Connection, Status> {
     let stream = dialer.connect().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut settings = Builder::new();
     settings.initial_window_size(WINDOW).initial_connection_window_size(ALL_WINDOWS).enable_push(false);
@@ -99,7 +101,7 @@ async fn connect(dialer: Dialer) -> Result<Connection, Status> {
     settings.initial_max_send_streams(100);
     let (sender, mut connection) = settings.handshake(stream).await.map_err(broken)?;
     let (waiting, pings) = (Waiting::default(), connection.ping_pong());
-    let connection = tokio::spawn(connection.map(drop));
+    let connection = tokio::spawn(crowd.follow(connection).map(drop));
     if let Some(pings) = pings {
         let silence = silence(pings, Arc::clone(&waiting));
         let end = connection.abort_handle();

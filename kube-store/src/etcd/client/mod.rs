@@ -5,6 +5,7 @@ mod batch;
 mod channel;
 mod compaction;
 mod config;
+mod crowd;
 mod dialer;
 mod line;
 mod members;
