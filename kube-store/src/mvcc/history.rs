@@ -80,7 +80,8 @@ impl History {
     pub(crate) fn compact(&mut self, revision: Revision, mut dropped: impl FnMut(&Version)) -> bool {
         let spent = |v: &Version| v.kv.version == 0 && v.kv.mod_revision < revision;
         if self.latest.kv.mod_revision <= revision {
-            self.older.drain(..).for_each(|v| dropped(&v));
+            // With its room: most keys are not changed again for long.
+            std::mem::take(&mut self.older).iter().for_each(&mut dropped);
             let gone = spent(&self.latest);
             if gone {
                 dropped(&self.latest);
