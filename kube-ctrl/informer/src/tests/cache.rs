@@ -240,3 +240,22 @@ async fn pages_that_are_decoded_side_by_side_are_all_there_and_the_watch_begins_
     assert_eq!(unreadable(&informer), Vec::from_iter((0..9).map(|number| format!("ns/odd-{number}"))));
     assert!(asked.lock().last().unwrap().ends_with("resourceVersion=5"), "{asked:?}");
 }
+
+#[tokio::test]
+async fn lists_are_decoded_where_the_source_says() {
+    fn named(text: &str) -> Result<Pod, crate::ReadError> {
+        let mut pod: Pod = serde_json::from_str(text)?;
+        pod.metadata.generate_name = std::thread::current().name().map(str::to_owned);
+        Ok(pod)
+    }
+    let mut decoders = tokio::runtime::Builder::new_multi_thread();
+    let decoders = decoders.worker_threads(1).thread_name("decoder").build().unwrap();
+    let (source, _) = source(vec![list("5", "", &[super::pod("a", "3")])]);
+    let informer = Informer::<Pod>::default();
+    tokio::select! {
+        () = informer.follow_text(source.decoded_on(decoders.handle().clone()), named) => {}
+        _ = informer.synced() => {}
+    }
+    decoders.shutdown_background();
+    assert_eq!(informer.get(&key("a")).unwrap().metadata.generate_name.as_deref(), Some("decoder"));
+}
