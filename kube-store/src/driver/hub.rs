@@ -3,7 +3,7 @@
 //! Watchers have no queues. Each has one number, the first revision that it has yet to report, and takes its events out of
 //! the log that the state keeps anyway. So a slow watcher costs nothing until compaction passes it, and then it is cut.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 use std::task::Waker;
 
@@ -18,8 +18,8 @@ pub(crate) struct Hub {
     slots: HashMap<u64, Slot>,
     /// Watchers of a single key, found without looking at the others.
     by_key: HashMap<Bytes, BTreeSet<u64>>,
-    /// Watchers of more than one key.
-    ranges: BTreeSet<u64>,
+    /// Watchers of more than one key, with their keys: most changes concern one of a hundred.
+    ranges: BTreeMap<u64, KeyRange>,
     /// Those asked for a progress report before there is anything that they want to hear of, by their start.
     early: BTreeSet<(Revision, u64)>,
     next_id: u64,
@@ -71,7 +71,7 @@ impl Hub {
         self.next_id += 1;
         match &request.range {
             KeyRange::Key(key) => self.by_key.entry(key.clone()).or_default().insert(id),
-            _ => self.ranges.insert(id),
+            range => self.ranges.insert(id, range.clone()).is_none(),
         };
         let slot = Slot {
             range: request.range.clone(),
@@ -119,10 +119,10 @@ impl Hub {
         for revision in revisions {
             for event in state.events(revision).unwrap_or_default() {
                 let by_key = self.by_key.get(&event.kv.key).into_iter().flatten();
-                for id in by_key.chain(&self.ranges) {
+                let around = self.ranges.iter().filter(|(_, range)| range.contains(&event.kv.key));
+                for id in by_key.chain(around.map(|(id, _)| id)) {
                     if let Some(slot) = self.slots.get_mut(id)
                         && slot.wants(event)
-                        && slot.range.contains(&event.kv.key)
                     {
                         slot.mark(revision, &mut woken);
                     }
