@@ -3,7 +3,9 @@
 use super::Happening;
 use super::memory::Entry;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 /// Longest note of an event in a series, in bytes.
@@ -27,11 +29,11 @@ impl Form {
         }
     }
 
-    /// An event that does not exist yet.
-    pub(super) fn object(self, happening: &Happening, entry: &Entry) -> Value {
+    /// The text of an event that does not exist yet.
+    pub(super) fn object(self, happening: &Happening, entry: &Entry) -> serde_json::Result<Vec<u8>> {
         match self {
-            Self::Counted => counted(happening, entry),
-            Self::Series => in_series(happening, entry),
+            Self::Counted => serde_json::to_vec(&counted(happening, entry)),
+            Self::Series => serde_json::to_vec(&in_series(happening, entry)),
         }
     }
 
@@ -62,27 +64,55 @@ fn seconds(at: Timestamp) -> Time {
     Time(Timestamp::from_second(at.as_second()).unwrap_or(at))
 }
 
-fn counted(happening: &Happening, entry: &Entry) -> Value {
+/// A `v1` event. It borrows its words, for each pod's start brings four.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Counted<'a> {
+    api_version: &'a str,
+    kind: &'a str,
+    metadata: Metadata<'a>,
+    involved_object: &'a ObjectReference,
+    r#type: &'a str,
+    reason: &'a str,
+    message: String,
+    count: i32,
+    first_timestamp: Time,
+    last_timestamp: Time,
+    source: Teller<'a>,
+    reporting_component: &'a str,
+    reporting_instance: &'a str,
+}
+
+#[derive(Serialize)]
+struct Metadata<'a> {
+    name: &'a str,
+    namespace: &'a str,
+}
+
+#[derive(Serialize)]
+struct Teller<'a> {
+    component: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    host: &'a str,
+}
+
+fn counted<'a>(happening: &'a Happening, entry: &'a Entry) -> Counted<'a> {
     let Happening { component, instance, .. } = happening;
-    let mut source = json!({"component": component});
-    if !instance.is_empty() {
-        source["host"] = json!(instance);
+    Counted {
+        api_version: "v1",
+        kind: "Event",
+        metadata: Metadata { name: &entry.name, namespace: happening.namespace() },
+        involved_object: &happening.about,
+        r#type: happening.severity.as_str(),
+        reason: &happening.reason,
+        message: message(happening, entry),
+        count: entry.count,
+        first_timestamp: seconds(entry.first),
+        last_timestamp: seconds(entry.last),
+        source: Teller { component, host: instance },
+        reporting_component: component,
+        reporting_instance: instance,
     }
-    json!({
-        "apiVersion": "v1",
-        "kind": "Event",
-        "metadata": {"name": entry.name, "namespace": happening.namespace()},
-        "involvedObject": happening.about,
-        "type": happening.severity.as_str(),
-        "reason": happening.reason,
-        "message": message(happening, entry),
-        "count": entry.count,
-        "firstTimestamp": seconds(entry.first),
-        "lastTimestamp": seconds(entry.last),
-        "source": source,
-        "reportingComponent": component,
-        "reportingInstance": instance,
-    })
 }
 
 fn in_series(happening: &Happening, entry: &Entry) -> Value {

@@ -1,38 +1,28 @@
 //! A bounded map.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
-/// How many values are kept.
+/// How many values are kept at most.
 const MOST: usize = 4096;
 
-/// Values by number. Where there are too many, that goes which nobody has asked for the longest.
-#[derive(Debug)]
+/// Values by number. Where there are too many, the quarter goes that nobody has asked for the longest.
+#[derive(Debug, Default)]
 pub(super) struct Latest<V> {
+    /// Each with the turn at which it was asked for.
     values: HashMap<u64, (u64, V)>,
-    /// The keys by the turn at which they were asked for.
-    order: BTreeMap<u64, u64>,
     turn: u64,
-}
-
-impl<V> Default for Latest<V> {
-    fn default() -> Self {
-        Self { values: HashMap::new(), order: BTreeMap::new(), turn: 0 }
-    }
 }
 
 impl<V: Default> Latest<V> {
     /// The value of a key, a new one if there is none.
     pub(super) fn at(&mut self, key: u64) -> &mut V {
-        self.turn += 1;
-        if !self.values.contains_key(&key)
-            && self.values.len() >= MOST
-            && let Some((_, oldest)) = self.order.pop_first()
-        {
-            self.values.remove(&oldest);
+        if self.values.len() >= MOST && !self.values.contains_key(&key) {
+            let mut turns: Vec<u64> = self.values.values().map(|(turn, _)| *turn).collect();
+            let first = *turns.select_nth_unstable(MOST / 4).1;
+            self.values.retain(|_, (turn, _)| *turn >= first);
         }
+        self.turn += 1;
         let (turn, value) = self.values.entry(key).or_default();
-        self.order.remove(turn);
-        self.order.insert(self.turn, key);
         *turn = self.turn;
         value
     }
@@ -48,9 +38,8 @@ mod tests {
         *latest.at(u64::MAX) = true;
         for key in 0..3 * MOST as u64 {
             *latest.at(key) = true;
-            assert!(*latest.at(u64::MAX));
+            assert!(*latest.at(u64::MAX) && latest.values.len() <= MOST);
         }
-        assert_eq!((latest.values.len(), latest.order.len()), (MOST, MOST));
-        assert!(*latest.at(3 * MOST as u64 - 1) && !*latest.at(0));
+        assert!(*latest.at(5 * MOST as u64 / 2) && !*latest.at(0));
     }
 }

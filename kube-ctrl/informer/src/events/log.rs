@@ -65,7 +65,7 @@ impl EventLog {
                 outcome => return outcome,
             }
         }
-        let object = self.form.object(happening, entry).to_string().into_bytes();
+        let object = self.form.object(happening, entry).map_err(kube::Error::SerdeError)?;
         self.tell(path.create(&PostParams::default(), object)).await
     }
 

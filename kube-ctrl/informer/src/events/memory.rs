@@ -33,18 +33,27 @@ pub(super) struct Entry {
 
 #[derive(Debug, Default)]
 pub(super) struct Memory {
-    seen: Latest<Option<Entry>>,
+    seen: Latest<Seen>,
     similar: Latest<Similar>,
     allowance: Latest<Allowance>,
     /// The time that the last event was named after.
-    named: i128,
+    named: i64,
+}
+
+/// What is kept of an [`Entry`], with times in nanoseconds.
+#[derive(Clone, Copy, Debug, Default)]
+struct Seen {
+    count: i32,
+    named: i64,
+    first: i64,
+    last: i64,
 }
 
 /// Messages that differ only in their words, by number.
 #[derive(Debug, Default)]
 struct Similar {
-    messages: Vec<u64>,
-    last: Option<Timestamp>,
+    messages: Vec<u32>,
+    last: Timestamp,
 }
 
 /// How much a component may say about an object.
@@ -65,7 +74,7 @@ impl Memory {
     pub(super) fn count(&mut self, happening: &Happening, now: Timestamp) -> Option<Entry> {
         let source = number(&(&happening.component, &happening.instance, &about(happening, false)));
         let group = number(&(source, &happening.reason));
-        let combined = self.similar.at(group).is_crowded(number(&happening.message), now);
+        let combined = self.similar.at(group).is_crowded(number(&happening.message) as u32, now);
         let key = match combined {
             true => group,
             false => number(&(group, &happening.about.field_path, &happening.message)),
@@ -88,29 +97,27 @@ impl Memory {
         now: Timestamp,
         lifetime: SignedDuration,
     ) -> Entry {
-        let seen = self.seen.at(key);
-        let entry = match seen.take().filter(|seen| now.duration_since(seen.last) < lifetime) {
-            Some(known) => Entry { count: known.count.saturating_add(1), last: now, ..known },
-            None => {
-                // Two events of one nanosecond, as a coarse clock may give them, still need two names, also where two tell them.
-                let apart = number(&(&happening.component, &happening.instance)) % APART;
-                self.named = (now.as_nanosecond() + i128::from(apart)).max(self.named + 1);
-                let about = happening.about.name.as_deref().unwrap_or_default();
-                let name = format!("{about}.{:x}", self.named);
-                Entry { name, count: 1, first: now, last: now, combined: false }
-            }
-        };
-        seen.insert(entry).clone()
+        let (seen, nanos) = (self.seen.at(key), i64::try_from(now.as_nanosecond()).unwrap_or_default());
+        if seen.count == 0 || SignedDuration::from_nanos(nanos.saturating_sub(seen.last)) >= lifetime {
+            // Two events of one nanosecond, as a coarse clock may give them, still need two names, also where two tell them.
+            let apart = number(&(&happening.component, &happening.instance)) % APART;
+            self.named = nanos.saturating_add_unsigned(apart).max(self.named.saturating_add(1));
+            *seen = Seen { count: 0, named: self.named, first: nanos, last: nanos };
+        }
+        *seen = Seen { count: seen.count.saturating_add(1), last: nanos, ..*seen };
+        let name = format!("{}.{:x}", happening.about.name.as_deref().unwrap_or_default(), seen.named);
+        let first = Timestamp::from_nanosecond(seen.first.into()).unwrap_or(now);
+        Entry { name, count: seen.count, first, last: now, combined: false }
     }
 }
 
 impl Similar {
     /// Takes a message, and says whether there are so many that one event has to stand for them.
-    fn is_crowded(&mut self, message: u64, now: Timestamp) -> bool {
-        if self.last.is_none_or(|last| now.duration_since(last) > SIMILAR_FOR) {
+    fn is_crowded(&mut self, message: u32, now: Timestamp) -> bool {
+        if now.duration_since(self.last) > SIMILAR_FOR {
             self.messages.clear();
         }
-        self.last = Some(now);
+        self.last = now;
         if !self.messages.contains(&message) {
             self.messages.push(message);
         }

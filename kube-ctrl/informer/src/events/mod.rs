@@ -5,7 +5,7 @@
 //! object, 25 events are written at once and one every five minutes after that; more are dropped. [`EventLog::in_series`] writes them as
 //! schedulers do, where a series ends after six minutes of silence.
 //!
-//! What is remembered for this is bounded: the 4,096 latest of each, as numbers.
+//! What is remembered for this is bounded: the latest 3,072 to 4,096 of each, as numbers.
 
 mod form;
 mod latest;

@@ -21,14 +21,15 @@ const LAST: Duration = Duration::from_secs(5);
 /// The sending half: recording never blocks. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Recorder {
-    sender: mpsc::Sender<Happening>,
+    /// A channel has room for 32 from the start, and every node has one.
+    sender: mpsc::Sender<Box<Happening>>,
 }
 
 /// The writing half, to be run by somebody.
 #[derive(Debug)]
 pub struct EventWriter {
     log: EventLog,
-    receiver: mpsc::Receiver<Happening>,
+    receiver: mpsc::Receiver<Box<Happening>>,
 }
 
 impl Recorder {
@@ -41,7 +42,7 @@ impl Recorder {
     /// Records an event.
     pub fn record(&self, mut happening: Happening) {
         happening.message.truncate(happening.message.floor_char_boundary(MAX_MESSAGE));
-        if let Err(error) = self.sender.try_send(happening) {
+        if let Err(error) = self.sender.try_send(Box::new(happening)) {
             tracing::debug!(%error, "dropped an event");
         }
     }
