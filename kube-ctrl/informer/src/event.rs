@@ -95,25 +95,32 @@ impl Source {
     ///
     /// `read` is called once for each version of an object. No more than a page of a list is fetched ahead; an event that was waited
     /// for in vain is not lost.
-    pub fn events<T, R>(self, read: R) -> BoxStream<'static, Event<T>>
+    pub fn events<T, R>(self, mut read: R) -> BoxStream<'static, Event<T>>
     where
         T: Versioned + Send + 'static,
         R: FnMut(&RawValue) -> Result<T, ReadError> + Send + 'static,
     {
+        self.events_from_text(move |text| read(serde_json::from_str(text)?))
+    }
+
+    /// The same for a reader that finds out itself whether a text is JSON, such as [`Sieve::decode`](crate::Sieve::decode).
+    pub fn events_from_text<T, R>(self, read: R) -> BoxStream<'static, Event<T>>
+    where
+        T: Versioned + Send + 'static,
+        R: FnMut(&str) -> Result<T, ReadError> + Send + 'static,
+    {
         unfold((Follower::new(self), read), |(mut follower, mut read)| async move {
             let event = match follower.next().await {
-                Told::There(at) => {
-                    match serde_json::from_str(follower.text(&at)).map_err(Into::into).and_then(&mut read) {
-                        Ok(object) => {
-                            follower.reached(object.version());
-                            Event::Applied(object)
-                        }
-                        Err(error) => {
-                            follower.passed(&at);
-                            Event::Unreadable(Box::new(follower.unreadable(&at, &*error)))
-                        }
+                Told::There(at) => match read(follower.text(&at)) {
+                    Ok(object) => {
+                        follower.reached(object.version());
+                        Event::Applied(object)
                     }
-                }
+                    Err(error) => {
+                        follower.passed(&at);
+                        Event::Unreadable(Box::new(follower.unreadable(&at, &*error)))
+                    }
+                },
                 Told::Gone(at) => {
                     follower.gone(&at);
                     Event::Deleted(Box::new(metadata(follower.text(&at))))

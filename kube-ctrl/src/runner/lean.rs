@@ -49,7 +49,7 @@ pub(super) fn read<K: Kind>(text: &str) -> Result<K, ReadError> {
         true => POD,
         false => ANY,
     };
-    let mut object: K = whole(sieve.sift(text).as_deref().unwrap_or(text))?;
+    let mut object: K = sieve.decode(text)?;
     let meta = object.meta_mut();
     fit(&mut meta.owner_references);
     fit(&mut meta.finalizers);

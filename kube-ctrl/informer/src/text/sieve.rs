@@ -1,6 +1,9 @@
 //! Leaves out of a text what nobody is going to read.
 
+use serde::de::DeserializeOwned;
+
 use super::Scan;
+use crate::{ReadError, decode};
 
 /// What is kept of a JSON value; of a list, what is kept of each item.
 ///
@@ -28,6 +31,16 @@ impl Sieve {
         let mut left = String::with_capacity(text.len());
         self.copy(&mut Scan::new(text), &mut left)?;
         Some(left)
+    }
+
+    /// Reads what is left of an object as [`decode`] does.
+    ///
+    /// # Errors
+    /// If that is something else than its type says.
+    pub fn decode<K: DeserializeOwned>(&self, text: &str) -> Result<K, ReadError> {
+        let left = self.sift(text);
+        let text = left.as_deref().unwrap_or(text);
+        serde_json::from_str(text).or_else(|_| decode(serde_json::from_str(text)?))
     }
 
     /// Passes a value and writes what is left of it; says whether anything is.
