@@ -38,7 +38,7 @@ impl Reflector {
     /// Runs until nobody listens any more.
     pub(super) async fn run(mut self) {
         let (row, mut shared) = (self.row, Shared::default());
-        let mut events = self.source.clone().events(move |text| (row.read)(text, &mut shared));
+        let mut events = self.source.clone().events_from_text(move |text| (row.read)(text, &mut shared));
         while let Some(event) = events.next().await {
             if self.take(event).await.is_err() {
                 return;

@@ -8,7 +8,8 @@ use k8s_openapi::Metadata;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
-use kube_ctrl_informer::{Key, ReadError, Versioned, decode};
+use kube_ctrl_informer::Sieve::{self, Mentioning, Nothing, Within};
+use kube_ctrl_informer::{Key, ReadError, Versioned};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
@@ -24,6 +25,18 @@ use crate::snapshot::Snapshot;
 
 /// Changes that were read and not taken in yet; watches wait beyond.
 const MAX_CHANGES: usize = 256;
+
+/// Nobody here asks who wrote what, and it may be larger than all the rest.
+const METADATA: (&str, Sieve) = ("metadata", Within(&[("managedFields", Nothing)]));
+const ANY: Sieve = Within(&[METADATA]);
+/// Most of what a node tells of a pod has nothing to do with its place.
+const POD: Sieve = Within(&[METADATA, ("status", POD_STATUS)]);
+const POD_STATUS: Sieve = Within(&[
+    ("conditions", Mentioning(&["PodScheduled", "DisruptionTarget", "PodResizePending"])),
+    ("containerStatuses", Mentioning(&["requests", "allocatedResources"])),
+    ("hostIPs", Nothing),
+    ("podIPs", Nothing),
+]);
 
 /// A watched kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +68,7 @@ pub(super) struct Row {
     /// Where all objects of it are listed.
     pub(super) path: &'static str,
     /// Reads an object that is new or has changed.
-    pub(super) read: fn(&RawValue, &mut Shared) -> Result<Seen, ReadError>,
+    pub(super) read: fn(&str, &mut Shared) -> Result<Seen, ReadError>,
     /// Says that the object with this key is gone.
     pub(super) forget: fn(String) -> Observed,
 }
@@ -163,29 +176,26 @@ impl<K: Metadata<Ty = ObjectMeta>> Described for K {
     }
 }
 
-fn node(text: &RawValue, shared: &mut Shared) -> Result<Seen, ReadError> {
-    let node: Node = decode(text)?;
+fn node(text: &str, shared: &mut Shared) -> Result<Seen, ReadError> {
+    let node: Node = ANY.decode(text)?;
     let (key, version) = identity(&node.metadata);
     let info = NodeInfo::parse_among(&node, &mut shared.names)?;
-    Ok(Seen { key, version, observed: Observed::Node(Arc::new(info), text.to_owned()) })
+    Ok(Seen { key, version, observed: Observed::Node(Arc::new(info), serde_json::from_str(text)?) })
 }
 
-fn pod(text: &RawValue, shared: &mut Shared) -> Result<Seen, ReadError> {
-    let pod: Pod = decode(text)?;
+fn pod(text: &str, shared: &mut Shared) -> Result<Seen, ReadError> {
+    let pod: Pod = POD.decode(text)?;
     let (key, version) = identity(&pod.metadata);
     let info = PodInfo::parse_among(pod, &mut shared.templates)?;
     Ok(Seen { key, version, observed: Observed::Pod(Arc::new(info)) })
 }
 
-fn object<K>(text: &RawValue, take_in: TakeIn<K>) -> Result<Seen, ReadError>
+fn object<K>(text: &str, take_in: TakeIn<K>) -> Result<Seen, ReadError>
 where
     K: Described + DeserializeOwned + Send + 'static,
 {
-    let mut object: K = decode(text)?;
-    let metadata = object.described();
-    // Nobody here asks who wrote what, and it may be larger than all the rest.
-    metadata.managed_fields = None;
-    let (key, version) = identity(metadata);
+    let mut object: K = ANY.decode(text)?;
+    let (key, version) = identity(object.described());
     let observed = changed(key.clone(), Some(object), take_in);
     Ok(Seen { key, version, observed })
 }
@@ -233,17 +243,13 @@ mod tests {
         assert_eq!(kinds.last(), Some(&Kind::StatefulSet));
     }
 
-    fn text(object: &str) -> Box<RawValue> {
-        serde_json::from_str(object).unwrap()
-    }
-
     #[test]
     fn an_object_is_read_with_its_key_and_version() {
         for (namespace, key) in [("", "web"), (r#""namespace":"ns","#, "ns/web")] {
             let object =
                 format!(r#"{{"metadata":{{{namespace}"name":"web","resourceVersion":"7"}},"spec":{{}}}}"#);
             for row in ROWS {
-                let seen = (row.read)(&text(&object), &mut Shared::default()).unwrap();
+                let seen = (row.read)(&object, &mut Shared::default()).unwrap();
                 assert_eq!((seen.key.as_str(), seen.version()), (key, Some("7")));
             }
         }
@@ -253,7 +259,7 @@ mod tests {
     fn who_wrote_what_is_not_kept() {
         let object = r#"{"metadata":{"namespace":"ns","name":"web","managedFields":[{"manager":"m"}]}}"#;
         let row = ROWS.iter().find(|row| row.kind == Kind::Claim).unwrap();
-        let seen = (row.read)(&text(object), &mut Shared::default()).unwrap();
+        let seen = (row.read)(object, &mut Shared::default()).unwrap();
         let Observed::Object(change) = seen.observed else { panic!("an object") };
         let mut snapshot = Snapshot::new();
         change.apply(&mut snapshot);
@@ -261,10 +267,30 @@ mod tests {
     }
 
     #[test]
+    fn of_a_pod_nothing_is_left_out_that_counts() {
+        let cpu = |amount| serde_json::json!({"requests": {"cpu": amount}});
+        let condition = |kind, reason| serde_json::json!({"type": kind, "status": "False", "reason": reason});
+        let conditions = [
+            ("Ready", ""),
+            ("PodScheduled", ""),
+            ("DisruptionTarget", ""),
+            ("PodResizePending", "Infeasible"),
+        ];
+        let whole = serde_json::json!({"metadata": {}, "spec": {"containers": [{"name": "c", "resources": cpu("4")}]}, "status": {
+            "conditions": conditions.map(|(kind, reason)| condition(kind, reason)),
+            "containerStatuses": [{"name": "c", "resources": cpu("2")}]}});
+        let Observed::Pod(read) = pod(&whole.to_string(), &mut Shared::default()).unwrap().observed else {
+            panic!("a pod")
+        };
+        let whole = PodInfo::parse(serde_json::from_value(whole).unwrap()).unwrap();
+        assert_eq!((&read.requests, &read.status), (&whole.requests, &whole.status));
+    }
+
+    #[test]
     fn a_bad_quantity_is_as_bad_as_a_bad_type() {
         let bad = r#"{"metadata":{"name":"n"},"status":{"allocatable":{"cpu":"lots"}}}"#;
         for object in [bad, r#"{"metadata":7}"#] {
-            assert!(node(&text(object), &mut Shared::default()).is_err(), "{object}");
+            assert!(node(object, &mut Shared::default()).is_err(), "{object}");
         }
     }
 }
