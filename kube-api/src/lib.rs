@@ -91,7 +91,7 @@
 //! restored, and then the object is validated, admission may refuse it, addresses and ports are allocated, and it
 //! is stored if nobody was faster. So what is stored has the types that clients expect, zeros are left out or written as upstream does, and texts
 //! that mean the same are the same object: an edit that only spells things differently replaces no pod. While many writes are
-//! under way they take these steps abreast, which costs less; their order is decided in the store alone.
+//! under way those of one resource take these steps abreast, which costs less; their order is decided in the store alone.
 //!
 //! Every write also notes who owns the fields that it changes (`managedFields`), as upstream does, and so
 //! configurations can be applied on the server's side. Admission decides about objects without these notes;

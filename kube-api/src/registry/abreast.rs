@@ -2,21 +2,40 @@
 //!
 //! The code of one write is far larger than a processor's caches, so that a thread which does one write after the other finds all of it
 //! cold each time. One that shapes all writes that are due, then admits them all, and so on, needs about a tenth less time for each.
+//! A cluster's writes come mixed, and each resource has code of its own, so that those of one resource begin together: a tenth again.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::Poll;
 
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 
 /// Writes for each thread from which on others are likely to be due. Below that, to give way would only wake an idle thread.
 const CROWD: usize = 4;
+/// Sorts of writes share so many gates.
+const GATES: usize = 32;
 
 /// The writes that are under way.
 #[derive(Debug)]
 pub(crate) struct Abreast {
     writes: AtomicUsize,
     crowd: usize,
+    gates: [Arc<Gate>; GATES],
+    runtime: Handle,
 }
+
+/// Where writes of one sort wait for each other.
+#[derive(Debug, Default)]
+struct Gate {
+    /// Whether a task is under way that opens it.
+    is_called: AtomicBool,
+    opened: Notify,
+}
+
+/// Opens a gate when it is dropped, as it is too by a runtime that ends.
+struct Opener(Arc<Gate>);
 
 /// One of them, until this is dropped.
 #[derive(Debug)]
@@ -25,7 +44,9 @@ pub(crate) struct Place<'a>(&'a AtomicUsize);
 impl Abreast {
     /// For the threads of this runtime.
     pub(super) fn new() -> Self {
-        Self { writes: AtomicUsize::new(0), crowd: CROWD * Handle::current().metrics().num_workers() }
+        let runtime = Handle::current();
+        let crowd = CROWD * runtime.metrics().num_workers();
+        Self { writes: AtomicUsize::new(0), crowd, gates: Default::default(), runtime }
     }
 
     pub(crate) fn join(&self) -> Place<'_> {
@@ -33,17 +54,53 @@ impl Abreast {
         Place(&self.writes)
     }
 
-    /// In a crowd, lets those go first that can run. Not `yield_now`, which would also ask the kernel for more of them.
+    /// In a crowd, lets those go first that can run, and goes on with the writes of the same sort that have come meanwhile.
+    pub(crate) async fn gather(&self, sort: impl Hash) {
+        if !self.is_crowded() {
+            return;
+        }
+        let gate = &self.gates[BuildHasherDefault::<DefaultHasher>::new().hash_one(sort) as usize % GATES];
+        let opened = gate.opened.notified();
+        if !gate.is_called.swap(true, Ordering::SeqCst) {
+            // Neither by this write nor on its runtime, which a client in this process may leave lying.
+            let opener = Opener(Arc::clone(gate));
+            self.runtime.spawn(async move {
+                give_way().await;
+                drop(opener);
+            });
+        }
+        opened.await;
+    }
+
+    /// In a crowd, lets those go first that can run.
     pub(crate) async fn wait(&self) {
-        let mut waits = self.writes.load(Ordering::Relaxed) >= self.crowd;
-        std::future::poll_fn(|context| {
-            if !std::mem::take(&mut waits) {
-                return Poll::Ready(());
-            }
-            context.waker().wake_by_ref();
-            Poll::Pending
-        })
-        .await;
+        if self.is_crowded() {
+            give_way().await;
+        }
+    }
+
+    fn is_crowded(&self) -> bool {
+        self.writes.load(Ordering::Relaxed) >= self.crowd
+    }
+}
+
+/// Not `yield_now`, which would also ask the kernel for more tasks that can run.
+async fn give_way() {
+    let mut waits = true;
+    std::future::poll_fn(|context| {
+        if !std::mem::take(&mut waits) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+impl Drop for Opener {
+    fn drop(&mut self) {
+        self.0.is_called.store(false, Ordering::SeqCst);
+        self.0.opened.notify_waiters();
     }
 }
 
@@ -54,34 +111,4 @@ impl Drop for Place<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use parking_lot::Mutex;
-
-    use super::*;
-
-    /// The order in which two writes of two stages go on beside so many others.
-    async fn order(abreast: &Arc<Abreast>, others: usize) -> String {
-        let _others: Vec<_> = (0..others).map(|_| abreast.join()).collect();
-        let order = Arc::new(Mutex::new(String::new()));
-        let write = |name: char| {
-            let (abreast, order) = (Arc::clone(abreast), Arc::clone(&order));
-            tokio::spawn(async move {
-                let _place = abreast.join();
-                order.lock().push(name);
-                abreast.wait().await;
-                order.lock().push(name);
-            })
-        };
-        futures::future::try_join_all(['a', 'b'].map(write)).await.unwrap();
-        order.lock().clone()
-    }
-
-    #[tokio::test]
-    async fn writes_give_way_in_a_crowd_and_not_after_it() {
-        let abreast = Arc::new(Abreast::new());
-        assert_eq!(order(&abreast, CROWD).await, "abab");
-        assert_eq!(order(&abreast, CROWD - 2).await, "aabb");
-    }
-}
+mod tests;

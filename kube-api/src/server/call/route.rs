@@ -70,7 +70,7 @@ impl Inner {
         let writes = matches!(call.info.verb, Verb::Create | Verb::Update | Verb::Patch | Verb::Delete);
         let place = writes.then(|| self.registry.abreast.join());
         if place.is_some() {
-            self.registry.abreast.wait().await;
+            self.registry.abreast.gather((&call.info.resource, &call.info.subresource)).await;
         }
         let work = std::pin::pin!(self.dispatch(call, body));
         tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timed_out()))
