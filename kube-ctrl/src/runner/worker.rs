@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// A key rests so many times as long as it has kept a thread, so that one with thousands of objects that all change takes up only a
-/// small part of a processor.
+/// small part of a processor. The time that its actions have taken counts as rest.
 const REST: u32 = 20;
 /// It rests no longer than this.
 const LONGEST_REST: Duration = Duration::from_millis(500);
@@ -58,7 +58,7 @@ impl<R: Reconcile> Worker<R> {
     /// Works on keys until the queue closes, or until `shutdown` in the middle of one.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         while let Some(key) = self.queue.next().await {
-            let mut busy = Duration::ZERO;
+            let (began, mut busy) = (Instant::now(), Duration::ZERO);
             let worked = tokio::select! {
                 () = shutdown.cancelled() => return,
                 worked = tokio::time::timeout(PATIENCE, self.reconcile(&key, &mut busy)) => worked,
@@ -68,7 +68,7 @@ impl<R: Reconcile> Worker<R> {
                 Err(_) => self.queue.add_rate_limited(key.clone()),
             }
             let rest = if busy < SHORT { Duration::ZERO } else { (busy * REST).min(LONGEST_REST) };
-            self.queue.done_for(&key, rest);
+            self.queue.done_for(&key, rest.saturating_sub(began.elapsed()));
         }
     }
 
