@@ -166,7 +166,7 @@ impl Item {
 }
 
 impl Content {
-    fn is_pods(&self) -> bool {
-        self.resource.resource.group.is_empty() && self.resource.resource.plural == "pods"
+    fn is(&self, group: &str, plural: &str) -> bool {
+        self.resource.resource.group == group && self.resource.resource.plural == plural
     }
 }

@@ -19,8 +19,12 @@ const LATER: Duration = Duration::from_secs(2);
 
 /// The next deletions: pods first, as others may need what they use; then all the rest; then the namespace.
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
-    let pods: Vec<&Content> = view.contents.iter().filter(|content| content.is_pods()).collect();
-    let next: Vec<&Content> = if pods.is_empty() { view.contents.iter().collect() } else { pods };
+    let pods: Vec<&Content> = view.contents.iter().filter(|content| content.is("", "pods")).collect();
+    let mut next: Vec<&Content> = if pods.is_empty() { view.contents.iter().collect() } else { pods };
+    // Two groups show the same events, of which there are several for each pod.
+    if next.iter().any(|content| content.is("", "events")) {
+        next.retain(|content| !content.is("events.k8s.io", "events"));
+    }
     if next.is_empty() && view.list_failures.is_empty() && view.discovery_failures.is_empty() {
         return finalize(&view.namespace, now);
     }

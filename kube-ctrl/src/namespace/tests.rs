@@ -60,6 +60,19 @@ fn deleted(view: &View) -> Vec<String> {
 }
 
 #[test]
+fn events_are_deleted_once() {
+    let events = |group: &str| {
+        let mut events = content("Event", "events", true, &[("e", false, &[])]);
+        events.resource.resource.group = group.into();
+        events
+    };
+    for groups in [&["", "events.k8s.io"][..], &["events.k8s.io"]] {
+        let contents = groups.iter().copied().map(events).collect();
+        assert_eq!(deleted(&view(json!(["kubernetes"]), contents)), ["all events"]);
+    }
+}
+
+#[test]
 fn pods_go_first_then_collections_and_single_objects() {
     let pods = || content("Pod", "pods", true, &[("p", false, &[])]);
     let maps = || content("ConfigMap", "configmaps", true, &[("m", false, &[])]);
