@@ -13,6 +13,7 @@ use tokio_stream::wrappers::{BroadcastStream, errors::BroadcastStreamRecvError};
 use super::{
     Script,
     images::FakeImages,
+    record::Sandbox,
     session,
     state::{State, reason_for},
 };
@@ -169,7 +170,7 @@ impl Runtime for FakeRuntime {
         for container in running.iter().filter(|c| c.state == ContainerState::Running) {
             self.end(&container.id, KILLED, ContainerReason::Error);
         }
-        let changed = self.state.lock().sandboxes.get_mut(id).map(|sandbox| {
+        let changed = self.state.lock().sandboxes.get_mut(id).map(|Sandbox { status: sandbox, .. }| {
             sandbox.state = SandboxState::NotReady;
             sandbox.ips.clear();
             sandbox.pod.uid.clone()
@@ -188,13 +189,20 @@ impl Runtime for FakeRuntime {
             state.sandboxes.remove(id)
         };
         if let Some(sandbox) = removed {
-            self.send(sandbox.pod.uid, RuntimeEventKind::SandboxChanged(id.clone()));
+            self.send(sandbox.status.pod.uid, RuntimeEventKind::SandboxChanged(id.clone()));
         }
         Ok(())
     }
 
     async fn sandboxes(&self, filter: &SandboxFilter) -> Result<Vec<SandboxStatus>> {
-        Ok(self.state.lock().sandboxes.values().filter(|s| filter.matches(s)).cloned().collect())
+        Ok(self
+            .state
+            .lock()
+            .sandboxes
+            .values()
+            .filter(|s| filter.matches(&s.status))
+            .map(Sandbox::shown)
+            .collect())
     }
 
     async fn create_container(
@@ -264,8 +272,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>> {
-        let state = self.state.lock();
-        Ok(state.containers.values().map(|c| &c.status).filter(|s| filter.matches(s)).cloned().collect())
+        Ok(self.state.lock().matching(filter).map(|(_, status)| status).collect())
     }
 
     async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
@@ -325,8 +332,8 @@ impl Runtime for FakeRuntime {
 
     async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
         let (now, state) = (self.look(), self.state.lock());
-        let running = state.containers.values().filter(|c| c.status.state == ContainerState::Running);
-        Ok(running.filter(|c| filter.matches(&c.status)).map(|c| c.stats(now)).collect())
+        let running = state.matching(filter).filter(|(_, status)| status.state == ContainerState::Running);
+        Ok(running.map(|(container, _)| container.stats(now)).collect())
     }
 
     async fn node_stats(&self) -> Result<Option<NodeStats>> {

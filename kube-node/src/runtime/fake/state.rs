@@ -8,27 +8,23 @@ use std::{
 use ipnet::IpNet;
 use jiff::Timestamp;
 
-use super::{Script, load::Load};
+use super::{
+    Script,
+    load::Load,
+    record::{Container, Sandbox},
+    tags::{Marks, Tags},
+};
 use crate::{
     Error, Result,
     seam::{
-        ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, ContainerStatus,
-        ImageStatus, NodeStats, Resources, SandboxConfig, SandboxId, SandboxState, SandboxStatus,
+        ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus,
+        ImageStatus, NodeStats, SandboxConfig, SandboxId, SandboxState, SandboxStatus,
     },
 };
 
 #[derive(Debug)]
-pub(super) struct Container {
-    pub(super) status: ContainerStatus,
-    pub(super) pod_uid: String,
-    pub(super) resources: Resources,
-    pub(super) cdi_devices: Vec<String>,
-    load: Load,
-}
-
-#[derive(Debug)]
 pub(super) struct State {
-    pub(super) sandboxes: HashMap<SandboxId, SandboxStatus>,
+    pub(super) sandboxes: HashMap<SandboxId, Sandbox>,
     pub(super) containers: HashMap<ContainerId, Container>,
     pub(super) images: BTreeMap<String, ImageStatus>,
     pub(super) scripts: HashMap<String, Script>,
@@ -38,26 +34,6 @@ pub(super) struct State {
     spent: u64,
     next_id: u64,
     next_address: u128,
-}
-
-impl Container {
-    /// CPU time that it seems to have used so far; nothing when it does not run.
-    fn cpu_nanos(&self, now: Timestamp) -> u64 {
-        let since = self.status.started_at.filter(|_| self.status.state == ContainerState::Running);
-        since.map_or(0, |since| self.load.cpu_nanos(since, now))
-    }
-
-    pub(super) fn stats(&self, now: Timestamp) -> ContainerStats {
-        ContainerStats {
-            id: self.status.id.clone(),
-            at: now,
-            cpu_nanos: self.cpu_nanos(now),
-            memory_working_set: self.load.memory,
-            memory_rss: self.load.memory,
-            fs_used: 0,
-            pids: 1,
-        }
-    }
 }
 
 impl State {
@@ -91,10 +67,10 @@ impl State {
             state: SandboxState::Ready,
             created_at: now,
             ips,
-            labels: config.labels.clone(),
-            annotations: config.annotations.clone(),
+            ..SandboxStatus::default()
         };
-        self.sandboxes.insert(id.clone(), status);
+        self.sandboxes
+            .insert(id.clone(), Sandbox { status, tags: Tags::new(&config.labels, &config.annotations) });
         Ok(id)
     }
 
@@ -103,6 +79,7 @@ impl State {
         let used: std::collections::HashSet<IpAddr> = self
             .sandboxes
             .values()
+            .map(|sandbox| &sandbox.status)
             .filter(|s| s.state == SandboxState::Ready)
             .flat_map(|s| s.ips.iter().copied())
             .collect();
@@ -132,7 +109,7 @@ impl State {
         now: Timestamp,
     ) -> Result<ContainerId> {
         let box_status =
-            self.sandboxes.get(sandbox).ok_or_else(|| Error::not_found("sandbox", &sandbox.0))?;
+            &self.sandboxes.get(sandbox).ok_or_else(|| Error::not_found("sandbox", &sandbox.0))?.status;
         if box_status.state != SandboxState::Ready {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
@@ -160,16 +137,27 @@ impl State {
             created_at: now,
             image: config.user_image.clone(),
             image_ref: config.image.clone(),
-            labels: config.labels.clone(),
-            annotations: config.annotations.clone(),
             log_path,
             ..ContainerStatus::default()
         };
         let load = Load::of(config, sandbox_config);
         let resources = config.linux.resources.clone();
         let cdi_devices = config.cdi_devices.clone();
-        self.containers.insert(id.clone(), Container { status, pod_uid, resources, cdi_devices, load });
+        let tags = Tags::new(&config.labels, &config.annotations);
+        self.containers.insert(id.clone(), Container { status, tags, pod_uid, resources, cdi_devices, load });
         Ok(id)
+    }
+
+    /// The containers that a filter lets through, each with all of its status.
+    pub(super) fn matching<'a>(
+        &'a self,
+        filter: &'a ContainerFilter,
+    ) -> impl Iterator<Item = (&'a Container, ContainerStatus)> {
+        let (marks, rest) =
+            (Marks::of(&filter.labels), ContainerFilter { labels: BTreeMap::new(), ..filter.clone() });
+        let likely =
+            self.containers.values().filter(move |c| c.tags.may_have(marks) && rest.matches(&c.status));
+        likely.map(|c| (c, c.shown())).filter(|(_, status)| filter.matches(status))
     }
 
     pub(super) fn container(&mut self, id: &ContainerId) -> Result<&mut Container> {

@@ -1,0 +1,44 @@
+//! Labels and annotations at rest. A map takes a kilobyte, and thousands of containers are simulated in one process.
+
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+};
+
+type Map = BTreeMap<String, String>;
+
+/// The labels and the annotations of a sandbox or of a container.
+#[derive(Debug)]
+pub(super) struct Tags {
+    marks: Marks,
+    text: Box<str>,
+}
+
+/// Three bits for each label, by which most of those that lack one are passed over unread.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Marks(u64);
+
+impl Marks {
+    pub(super) fn of(labels: &Map) -> Self {
+        let hashes = labels.iter().map(|label| BuildHasherDefault::<DefaultHasher>::new().hash_one(label));
+        let bits = hashes.flat_map(|hash| [0, 8, 16].map(|shift| 1 << ((hash >> shift) % 64)));
+        Self(bits.fold(0, |all, bit| all | bit))
+    }
+}
+
+impl Tags {
+    pub(super) fn new(labels: &Map, annotations: &Map) -> Self {
+        let text = serde_json::to_string(&(labels, annotations)).unwrap_or_default();
+        Self { marks: Marks::of(labels), text: text.as_str().into() }
+    }
+
+    /// `false` if one of the labels that these are the marks of is not here.
+    pub(super) fn may_have(&self, wanted: Marks) -> bool {
+        self.marks.0 & wanted.0 == wanted.0
+    }
+
+    /// Labels and annotations.
+    pub(super) fn read(&self) -> (Map, Map) {
+        serde_json::from_str(&self.text).unwrap_or_default()
+    }
+}
