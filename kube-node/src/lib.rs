@@ -63,6 +63,10 @@
 //! server does not have any more. The next one waits for that, and an event says so. A pod whose worker panics is served again after 10 s, and
 //! its containers do not notice.
 //!
+//! # When a pod's status is told
+//! At once when it changes, with one exception: while a pod is started, or stopped after its deletion, and nothing goes wrong, the API server
+//! hears nothing for half a second. So a pod that starts quickly is never seen as `ContainerCreating`, and costs one write instead of two.
+//!
 //! # When the machine goes
 //! It takes its pods with it, unless [`Config::shutdown_grace`] gives them time and somebody tells the agent ([`Agent::with_shutdown_source`]): a
 //! program that hears of it in its own way ([`ShutdownSwitch`]), or systemd's logind (feature `logind`). Then the node is not ready and takes no more
@@ -95,7 +99,7 @@
 //!   ([`shim`]), [`image`]s and the routed [`network`]; [`runtime::fake`] runs nothing. [`adapter`]
 //!   implements them over others: [`adapter::cri`] for containerd and CRI-O, `adapter::logind` for the end of the machine.
 //! - `agent` hands pods, the API server's and static ones, to workers; `worker` looks, asks and acts for one
-//!   pod, which it holds as text while nothing happens; `pod` holds what it asks: decisions as functions from values to values.
+//!   pod, which it holds compressed while nothing happens; `pod` holds what it asks: decisions as functions from values to values.
 //! - `devices` gives containers what device plugins have, and `claims` what pods claim from DRA drivers; `plugins` finds
 //!   both, `cdi` reads what vendors say of their devices, and `podresources` tells monitors who has which.
 //! - `volumes`, `env`, `dns` and `objects` prepare what containers find, and [`VolumeFolders`] are persistent

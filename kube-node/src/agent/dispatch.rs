@@ -14,7 +14,6 @@ use tokio::{
     sync::{Notify, watch},
     task::JoinSet,
 };
-use tokio_util::sync::CancellationToken;
 
 use super::{
     PodTable,
@@ -56,7 +55,6 @@ pub(super) struct Dispatcher {
     table: PodTable,
     workers: HashMap<String, Handle>,
     tasks: JoinSet<String>,
-    shutdown: CancellationToken,
     /// Pods of a listing that is not complete yet.
     listing: Option<BTreeSet<String>>,
     /// Pods that exist and have no worker because nobody can read them.
@@ -75,12 +73,7 @@ fn uid_of(pod: &Pod) -> String {
 }
 
 impl Dispatcher {
-    pub(super) fn new(
-        context: Arc<Context>,
-        table: PodTable,
-        mirrors: Mirrors,
-        shutdown: CancellationToken,
-    ) -> Self {
+    pub(super) fn new(context: Arc<Context>, table: PodTable, mirrors: Mirrors) -> Self {
         let (workers, tasks, statics) = (HashMap::new(), JoinSet::new(), Statics::new());
         let (unreadable, allocations) = (BTreeSet::new(), Allocations::default());
         Self {
@@ -88,7 +81,6 @@ impl Dispatcher {
             table,
             workers,
             tasks,
-            shutdown,
             listing: None,
             unreadable,
             gone: BTreeMap::new(),
@@ -225,7 +217,7 @@ impl Dispatcher {
         self.context.stages.set(uid, Stage::Runs);
         let (uid, ended) = (uid.to_owned(), uid.to_owned());
         let (context, pod_now) = (Arc::clone(&self.context), Arc::clone(pod));
-        let run = serve(context, pod_now, admission, receiver, Arc::clone(&poke), self.shutdown.clone());
+        let run = serve(context, pod_now, admission, receiver, Arc::clone(&poke));
         self.tasks.spawn(futures::FutureExt::map(run, |()| ended));
         let static_name = is_static(pod).then(|| name_of(pod));
         self.workers.insert(uid, Handle { news, poke, static_name });
@@ -243,8 +235,6 @@ impl Dispatcher {
     /// Resolves when a worker has ended; never when there is none.
     pub(super) async fn reap(&mut self) {
         match self.tasks.join_next().await {
-            // It leaves its containers to the next agent, with all that they have.
-            Some(Ok(_)) if self.shutdown.is_cancelled() => {}
             Some(Ok(uid)) => {
                 self.workers.remove(&uid);
                 self.context.stages.remove(&uid);
@@ -259,9 +249,9 @@ impl Dispatcher {
         }
     }
 
-    /// Waits until all workers have ended, after shutdown.
+    /// Ends all workers. They leave their containers to the next agent, with all that they have.
     pub(super) async fn finish(mut self) {
-        while self.tasks.join_next().await.is_some() {}
+        self.tasks.shutdown().await;
     }
 
     /// Gives everything of the runtime that no pod owns to workers that clean up.

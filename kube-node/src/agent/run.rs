@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube_ctrl_informer::{Event, Source, seed_for};
@@ -31,13 +31,18 @@ use crate::{
     node::{Heartbeat, Machine},
     objects::Objects,
     plugins::{Handler, Registry},
-    pod::status::NodeFacts,
+    pod::{kept::Model, status::NodeFacts},
     podresources,
     seam::{Runtime, ShutdownSource, StoragePlugin},
     server::{Allowed, KubeletServer},
     volumes::{Attached, VolumeManager},
     worker::{Context, Stages},
 };
+
+/// Runs parts to their ends. Only the one that was woken is polled: `join!` would ask them all, for each of a pod's events.
+macro_rules! together {
+    ($($part:expr),+) => { FuturesUnordered::from_iter([$($part.map(drop).boxed()),+]).count().await };
+}
 
 /// Runs the pods that the API server gives to one node.
 ///
@@ -170,7 +175,7 @@ impl Agent {
                 seen: BTreeMap::new(),
             };
             let (table, mirrors) = (self.table.clone(), Mirrors::default());
-            let dispatcher = Dispatcher::new(Arc::clone(&context), table, mirrors.clone(), shutdown.clone());
+            let dispatcher = Dispatcher::new(Arc::clone(&context), table, mirrors.clone());
             let unstaging = context.volumes.unstage_unused(self.config.relist, shutdown.clone());
             let node = &self.config.node_name;
             let mirroring = mirrors.keep(&self.client, node, &context.events);
@@ -186,9 +191,9 @@ impl Agent {
             let evicting = shutdown.run_until_cancelled(evicting.run());
             let pods = self.pods(dispatcher, ordered, context.events.clone(), shutdown.clone());
             let serving = shutdown.run_until_cancelled(self.serve_devices(&devices));
-            tokio::join!(pods, unstaging, mirroring, rotating, collecting, ending, evicting, serving);
+            together!(pods, unstaging, mirroring, rotating, collecting, ending, evicting, serving);
         };
-        tokio::join!(write_events, heartbeat.run(shutdown.clone()), pods);
+        together!(write_events, heartbeat.run(shutdown.clone()), pods);
     }
 
     /// Lets those register that have devices, where containers are real, and tells who has them. Does not return.
@@ -293,6 +298,7 @@ impl Agent {
             devices,
             closing,
             stages: Stages::default(),
+            model: Model::default(),
             claims: Arc::clone(&self.claims),
             config: Arc::clone(&self.config),
         }
@@ -311,20 +317,22 @@ impl Agent {
         let (statics, mut manifests) = watch::channel(source.look().await);
         // Before the API server is asked: a static pod may be what brings it up, and a mirror without its pod would be deleted.
         dispatcher.statics(manifests.borrow_and_update().clone());
-        let following = shutdown.run_until_cancelled(source.follow(statics));
-        tokio::join!(self.dispatch(dispatcher, manifests, ordered, shutdown.clone()), following);
+        let serving =
+            async { together!(self.dispatch(&mut dispatcher, manifests, ordered), source.follow(statics)) };
+        shutdown.run_until_cancelled(serving).await;
+        dispatcher.finish().await;
     }
 
+    /// Does not return.
     async fn dispatch(
         &self,
-        mut dispatcher: Dispatcher,
+        dispatcher: &mut Dispatcher,
         mut manifests: watch::Receiver<Statics>,
         mut ordered: mpsc::Receiver<eviction::Order>,
-        shutdown: CancellationToken,
     ) {
         let source = Source::all::<Pod>(self.client.clone(), seed_for(&self.config.node_name));
         let source = source.fields(format!("spec.nodeName={}", self.config.node_name));
-        let mut pods = source.events(crate::pod::read::read);
+        let mut pods = source.events_from_text(crate::pod::read::read);
         let mut happenings = self.runtime.events();
         let mut stages = dispatcher.stages();
         let mut audits = tokio::time::interval(self.config.relist);
@@ -333,7 +341,6 @@ impl Agent {
         let mut listed = false;
         loop {
             tokio::select! {
-                () = shutdown.cancelled() => break,
                 Some(event) = pods.next() => match event {
                     Event::Begun => dispatcher.begin_list(),
                     Event::Applied(pod) => dispatcher.apply(pod),
@@ -358,6 +365,5 @@ impl Agent {
                 }
             }
         }
-        dispatcher.finish().await;
     }
 }

@@ -1,14 +1,19 @@
 //! Pods that are decoded only while something happens to them.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use lz4_flex::block::{compress_prepend_size_with_dict, decompress_size_prepended_with_dict};
 use parking_lot::Mutex;
 
 use super::{phase::is_over, ports, quantity, resources::request, spec::pod_ref};
 use crate::seam::PodRef;
 
-/// One version of a pod. Decoded it takes five times the room of its text, and most pods just run. Clones are one.
+/// Of a model, so many bytes are kept.
+const MODEL: usize = 16 << 10;
+
+/// One version of a pod. Decoded it takes twenty times the room that it takes packed, and most pods just run. Clones are one.
 #[derive(Debug, Clone)]
 pub(crate) struct Kept(Arc<(Outline, Mutex<Form>)>);
 
@@ -18,6 +23,7 @@ pub(crate) struct Outline {
     pub(crate) whose: PodRef,
     /// Whether nothing of it will run any more.
     pub(crate) is_over: bool,
+    pub(crate) started: Option<Timestamp>,
     pub(crate) cpu_millis: i64,
     pub(crate) memory_bytes: i64,
     pub(crate) ports: Vec<ports::Port>,
@@ -26,14 +32,20 @@ pub(crate) struct Outline {
 #[derive(Debug)]
 enum Form {
     Decoded(Arc<Pod>),
-    Text(Box<str>),
+    /// Its text, compressed, and the model's.
+    Packed(Box<[u8]>, Arc<[u8]>),
 }
+
+/// The text of the first pod that a node has packed. Any two pods have most of their words in common.
+#[derive(Debug, Default)]
+pub(crate) struct Model(OnceLock<Arc<[u8]>>);
 
 impl Outline {
     pub(crate) fn of(pod: &Pod) -> Self {
         Self {
             whose: pod_ref(pod),
             is_over: is_over(pod),
+            started: pod.status.as_ref().and_then(|status| Some(status.start_time.as_ref()?.0)),
             cpu_millis: request(pod, "cpu", quantity::millis),
             memory_bytes: request(pod, "memory", quantity::value),
             ports: ports::of(pod),
@@ -52,23 +64,33 @@ impl Kept {
 
     /// The pod. One that was packed is decoded for each caller.
     pub(crate) fn get(&self) -> Arc<Pod> {
-        match &*self.0.1.lock() {
-            Form::Decoded(pod) => Arc::clone(pod),
-            // It was read once when it was packed.
-            Form::Text(text) => Arc::new(serde_json::from_str(text).unwrap_or_default()),
-        }
+        self.0.1.lock().get()
     }
 
-    /// Keeps only the text from now on, and says whether that reads as `pod`. If not nothing changes: a text has no parts of seconds.
-    pub(crate) fn pack(&self, pod: &Pod) -> bool {
+    /// Lets go of the decoded pod if it is `pod`, and says whether it is. Its times lose their parts of seconds, as in the API.
+    pub(crate) fn pack(&self, pod: &Arc<Pod>, model: &Model) -> bool {
         let mut form = self.0.1.lock();
-        let is_it = |text: &str| serde_json::from_str::<Pod>(text).is_ok_and(|read| read == *pod);
-        match &*form {
-            Form::Text(text) => is_it(text),
-            Form::Decoded(own) if **own != *pod => false,
-            Form::Decoded(_) => {
-                let text = serde_json::to_string(pod).ok().filter(|text| is_it(text));
-                text.map(|text| *form = Form::Text(text.as_str().into())).is_some()
+        let own = form.get();
+        if !Arc::ptr_eq(&own, pod) && own != *pod {
+            return false;
+        }
+        if let Form::Decoded(_) = *form {
+            let Ok(text) = serde_json::to_vec(&*own) else { return false };
+            let model = model.0.get_or_init(|| text.get(..MODEL).unwrap_or(&text).into());
+            *form = Form::Packed(compress_prepend_size_with_dict(&text, model)[..].into(), Arc::clone(model));
+        }
+        true
+    }
+}
+
+impl Form {
+    fn get(&self) -> Arc<Pod> {
+        match self {
+            Self::Decoded(pod) => Arc::clone(pod),
+            // What a pod has been written as reads as one.
+            Self::Packed(bytes, model) => {
+                let text = decompress_size_prepended_with_dict(bytes, model).unwrap_or_default();
+                Arc::new(serde_json::from_str(&String::from_utf8_lossy(&text)).unwrap_or_default())
             }
         }
     }
@@ -76,33 +98,47 @@ impl Kept {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use serde_json::{from_value, json};
 
     use super::*;
 
-    fn pod() -> Pod {
-        let container = json!({"name": "c", "args": [], "resources": {"requests": {"cpu": "250m"}}});
-        from_value(json!({"metadata": {"name": "p"}, "spec": {"containers": [container]}})).unwrap()
+    fn pod(name: &str, args: usize) -> Arc<Pod> {
+        let args: Vec<String> = (0..args).map(|n| format!("--größe={n}")).collect();
+        let container = json!({"name": "c", "args": args, "resources": {"requests": {"cpu": "250m"}}});
+        Arc::new(
+            from_value(json!({"metadata": {"name": name}, "spec": {"containers": [container]}})).unwrap(),
+        )
+    }
+
+    fn packed(pod: &Arc<Pod>, model: &Model) -> usize {
+        let kept = Kept::new(Arc::clone(pod));
+        assert!(kept.clone().pack(pod, model) && kept.pack(pod, model) && !kept.pack(&Arc::default(), model));
+        assert_eq!((Arc::strong_count(pod), &kept.get(), kept.outline().cpu_millis), (1, pod, 250));
+        let Form::Packed(bytes, _) = &*kept.0.1.lock() else { panic!("it is packed") };
+        bytes.len()
     }
 
     #[test]
-    fn a_packed_pod_is_let_go_and_reads_as_before() {
-        let decoded = Arc::new(pod());
-        let kept = Kept::new(Arc::clone(&decoded));
-        assert!(kept.clone().pack(&decoded) && kept.pack(&decoded));
-        assert_eq!((Arc::strong_count(&decoded), kept.get()), (1, decoded));
-        assert_eq!(kept.outline().cpu_millis, 250);
-        assert!(!kept.pack(&Pod::default()));
+    fn a_packed_pod_is_let_go_and_reads_as_before_whatever_the_model() {
+        for first in [0, 50, 10_000] {
+            let model = Model::default();
+            for args in [first, 0, 50, 10_000] {
+                packed(&pod("p", args), &model);
+            }
+        }
     }
 
     #[test]
-    fn neither_another_pod_is_packed_nor_one_that_would_change() {
-        let mut exact = pod();
-        exact.metadata.creation_timestamp = Some(Time("2026-01-01T00:00:00.5Z".parse().unwrap()));
-        let exact = Arc::new(exact);
-        let kept = Kept::new(Arc::clone(&exact));
-        assert!(!kept.pack(&pod()) && !kept.pack(&exact));
-        assert!(Arc::ptr_eq(&kept.get(), &exact));
+    fn a_pod_like_the_model_takes_little_room() {
+        let model = Model::default();
+        packed(&pod("first", 200), &model);
+        assert!(packed(&pod("second", 200), &model) < 100);
+    }
+
+    #[test]
+    fn no_other_pod_is_packed() {
+        let own = pod("p", 0);
+        let kept = Kept::new(Arc::clone(&own));
+        assert!(!kept.pack(&pod("q", 0), &Model::default()) && Arc::ptr_eq(&kept.get(), &own));
     }
 }

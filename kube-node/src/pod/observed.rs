@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 
-use super::{backoff::Backoff, resize::Refusal};
+use super::{backoff::Backoff, names, resize::Refusal};
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxState, SandboxStatus};
 
 /// Sandboxes and containers of a pod, newest first.
@@ -13,18 +13,31 @@ use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxState, Sa
 pub(crate) struct Observed {
     sandboxes: Vec<SandboxStatus>,
     containers: Vec<ContainerStatus>,
+    /// Of each container, [`names::CONTAINER_HASH`].
+    hashes: Vec<Option<String>>,
 }
 
 impl Observed {
     pub(crate) fn new(mut sandboxes: Vec<SandboxStatus>, mut containers: Vec<ContainerStatus>) -> Self {
         sandboxes.sort_by_key(|s| std::cmp::Reverse((s.attempt, s.created_at)));
         containers.sort_by_key(|c| std::cmp::Reverse((c.attempt, c.created_at)));
-        // This is kept for as long as the pod runs, and labels are only what it was found by.
-        sandboxes.iter_mut().for_each(|sandbox| sandbox.labels.clear());
+        // This is kept for as long as the pod runs, and the smallest map takes more room than all the rest.
+        for sandbox in &mut sandboxes {
+            sandbox.labels.clear();
+            sandbox.annotations =
+                sandbox.annotations.remove_entry(names::RUNTIME_HANDLER).into_iter().collect();
+        }
         containers.iter_mut().for_each(|container| container.labels.clear());
+        let hash = |c: &mut ContainerStatus| std::mem::take(&mut c.annotations).remove(names::CONTAINER_HASH);
+        let hashes = containers.iter_mut().map(hash).collect();
         sandboxes.shrink_to_fit();
         containers.shrink_to_fit();
-        Self { sandboxes, containers }
+        Self { sandboxes, containers, hashes }
+    }
+
+    /// What a container was made of, see [`super::spec::PodContainer::hash`].
+    pub(crate) fn hash(&self, id: &ContainerId) -> Option<&str> {
+        self.containers.iter().zip(&self.hashes).find(|(container, _)| container.id == *id)?.1.as_deref()
     }
 
     pub(crate) fn sandboxes(&self) -> &[SandboxStatus] {
@@ -147,6 +160,8 @@ pub(crate) struct Ending {
 /// What a worker remembers between two looks at the runtime.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Memory {
+    /// When the worker began.
+    pub(crate) since: Option<Timestamp>,
     pub(crate) busy: BTreeSet<Busy>,
     pub(crate) volumes: Volumes,
     /// Crash back-off per container.

@@ -7,7 +7,6 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::{
     backoff::Backoff,
-    names,
     observed::{Busy, Memory, Observed, Volumes, is_alive},
     phase::{is_final, phase},
     resize,
@@ -246,7 +245,7 @@ fn restart_unhealthy(input: &Input<'_>, plan: &mut Plan) {
         let health = input.memory.health.get(&status.id);
         let name = container.name();
         let (message, grace, replaced) = match health.and_then(|h| h.restart.as_ref()) {
-            _ if changed(container, status) => {
+            _ if changed(input, container, status) => {
                 (format!("Container {name} definition changed, will be restarted"), grace, true)
             }
             Some((message, own)) => (message.clone(), own.unwrap_or(grace), false),
@@ -279,8 +278,8 @@ pub(super) fn kept_until(input: &Input<'_>, ended: &ContainerStatus) -> Option<T
     (is_replaced && until > input.now).then_some(until)
 }
 
-fn changed(container: &PodContainer, status: &ContainerStatus) -> bool {
-    let stated = status.annotations.get(names::CONTAINER_HASH);
+fn changed(input: &Input<'_>, container: &PodContainer, status: &ContainerStatus) -> bool {
+    let stated = input.observed.hash(&status.id);
     // An init container does its work once, with the image that it began with.
     matches!(container.kind, Kind::App | Kind::Sidecar)
         && stated.is_some_and(|hash| *hash != container.hash())

@@ -68,7 +68,7 @@ pub(crate) fn compute(input: &Input<'_>, wish: Wish, stopped: bool, facts: &Node
             true => old.pod_ips,
             false => Some(ips.iter().map(|ip| PodIP { ip: ip.to_string() }).collect()),
         },
-        start_time: old.start_time.or_else(|| Some(time(input.now))),
+        start_time: old.start_time.or_else(|| Some(time(input.memory.since.unwrap_or(input.now)))),
         qos_class: Some(qos_class(input.pod).as_str().to_owned()),
         observed_generation: input.pod.metadata.generation,
         resource_claim_statuses: old.resource_claim_statuses,

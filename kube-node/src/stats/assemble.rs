@@ -17,6 +17,7 @@ use super::summary::{
     Volume,
 };
 use crate::node::Left;
+use crate::pod::kept::Kept;
 use crate::seam::{ContainerStats, FsUsage, NodeStats};
 use crate::shim::cgroup::Usage;
 use crate::volumes::{Content, claim_name};
@@ -33,7 +34,7 @@ pub(super) struct Inputs {
     pub(super) machine: Files,
     pub(super) members: Vec<(Member, ContainerStats)>,
     /// The agent's pods by uid.
-    pub(super) pods: HashMap<String, Arc<api::Pod>>,
+    pub(super) pods: HashMap<String, Kept>,
     /// What their control groups say, and that of all of them.
     pub(super) groups: HashMap<String, Found>,
     pub(super) all_pods: Option<Usage>,
@@ -109,7 +110,7 @@ impl Inputs {
         let (first, _) = members.first()?;
         let uid = &first.pod.uid;
         let (group, known) = (self.groups.get(uid), self.pods.get(uid));
-        let started = known.and_then(|pod| pod.status.as_ref()?.start_time.as_ref()).map(|time| time.0);
+        let started = known.and_then(|pod| pod.outline().started);
         let first_start = members.iter().map(|(member, _)| member.start).min().unwrap_or_default();
         let processes: u64 = members.iter().map(|(_, stats)| stats.pids).sum();
         let mut pod = Pod {
@@ -133,7 +134,7 @@ impl Inputs {
                 let main = group.interfaces.first()?.clone();
                 Some(Network { time: self.at, main, interfaces: group.interfaces.clone() })
             });
-            self.add_disks(&mut pod, known.map(Arc::as_ref), details);
+            self.add_disks(&mut pod, known.map(Kept::get).as_deref(), details);
         }
         Some(pod)
     }

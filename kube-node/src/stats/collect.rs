@@ -14,10 +14,7 @@ use super::roster::{Member, Roster};
 use super::summary::Summary;
 use crate::agent::PodTable;
 use crate::config::{Config, Files};
-use crate::pod::{
-    resources::cgroup_parent,
-    spec::{host_network, pod_ref},
-};
+use crate::pod::{resources::cgroup_parent, spec::host_network};
 use crate::seam::{ContainerFilter, ContainerStats, Runtime};
 use crate::shim::cgroup::{Hierarchies, Usage};
 use crate::{Clock, Error, Result};
@@ -78,7 +75,7 @@ impl Collector {
             None => self.look(&members).await?,
             Some(_) => Seen::default(),
         };
-        let pods = self.agent.as_ref().map(|(_, table)| table.all()).unwrap_or_default();
+        let pods = self.agent.as_ref().map(|(_, table)| table.those(|_| true)).unwrap_or_default();
         let inputs = Inputs {
             at: self.clock.now(),
             since: self.since,
@@ -86,7 +83,7 @@ impl Collector {
             elsewhere,
             machine: seen.machine,
             members,
-            pods: pods.into_iter().map(|pod| (pod_ref(&pod).uid, pod)).collect(),
+            pods: pods.into_iter().map(|pod| (pod.outline().whose.uid.clone(), pod)).collect(),
             groups: seen.groups,
             all_pods: seen.all_pods,
             details,

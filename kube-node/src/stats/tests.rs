@@ -12,6 +12,7 @@ use super::pages::{cadvisor, kubelet, resource};
 use super::roster::Member;
 use super::summary::Interface;
 use crate::node::Left;
+use crate::pod::kept::Kept;
 use crate::seam::{ContainerId, ContainerState, ContainerStats, ContainerStatus, FsUsage, PodRef};
 use crate::shim::cgroup::Usage;
 use crate::volumes::Content;
@@ -57,9 +58,12 @@ fn details(name: &str, volume: Content) -> Details {
     Details { disk: left, images, pods: HashMap::from([("u1".to_owned(), Arc::new(on_disk))]) }
 }
 
-fn pod(volume: serde_json::Value) -> HashMap<String, Arc<k8s_openapi::api::core::v1::Pod>> {
+fn pod(volume: serde_json::Value) -> HashMap<String, Kept> {
     let pod = json!({"metadata": {"name": "web", "namespace": "shop", "uid": "u1"}, "spec": {"containers": [], "volumes": [volume]}});
-    HashMap::from([("u1".to_owned(), Arc::new(serde_json::from_value(pod).expect("a pod")))])
+    HashMap::from([(
+        "u1".to_owned(),
+        Kept::new(serde_json::from_value::<k8s_openapi::api::core::v1::Pod>(pod).expect("a pod").into()),
+    )])
 }
 
 #[test]

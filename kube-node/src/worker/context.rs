@@ -19,7 +19,7 @@ use crate::{
     pod::{
         apparmor,
         fields::FieldContext,
-        kept::{Kept, Outline},
+        kept::{Kept, Model, Outline},
         observed::Ending,
         place::{asks_for_labels, is_wanted},
         ports, pressure,
@@ -82,6 +82,7 @@ pub(crate) struct Context {
     /// Whether the machine is about to go.
     pub(crate) closing: watch::Receiver<bool>,
     pub(crate) stages: Stages,
+    pub(crate) model: Model,
     pub(crate) claims: Arc<Claims>,
 }
 

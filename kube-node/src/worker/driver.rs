@@ -6,6 +6,7 @@ mod outcome;
 mod resizing;
 mod rest;
 mod stage;
+mod telling;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -16,7 +17,6 @@ use tokio::{
     task::JoinSet,
     time::Instant,
 };
-use tokio_util::sync::CancellationToken;
 
 use super::{
     Context, News,
@@ -39,6 +39,7 @@ use crate::{
     volumes::{Mounted, references},
 };
 
+use rest::Next;
 pub(crate) use stage::{Stage, Stages};
 
 /// Between two attempts of something that failed.
@@ -74,6 +75,10 @@ pub(crate) struct Worker {
     /// What failed, and not to be begun again before when.
     held: BTreeMap<Busy, Timestamp>,
     done: bool,
+    /// When the pod came or was deleted, until the API server is told what has become of that.
+    untold_since: Option<Timestamp>,
+    /// How far its end is, as others have been told.
+    stage: Option<Stage>,
     /// Nobody has asked whether this is a node that the pod wants.
     unplaced: bool,
     /// Whether a container had not got yet what it may use.
@@ -93,6 +98,7 @@ pub(crate) enum Admission {
 
 impl Worker {
     pub(crate) fn new(context: Arc<Context>, pod: Arc<Pod>, admission: Admission) -> Self {
+        let now = context.clock.now();
         let mut worker = Self {
             containers: Arc::new(containers(&pod)),
             known: Arc::clone(&pod),
@@ -100,7 +106,7 @@ impl Worker {
             vanished: None,
             ended_at: None,
             observed: Observed::default(),
-            memory: Memory::default(),
+            memory: Memory { since: Some(now), ..Memory::default() },
             mounted: Arc::default(),
             outdated: false,
             reporting: false,
@@ -114,6 +120,8 @@ impl Worker {
             told_backoff: BTreeMap::new(),
             held: BTreeMap::new(),
             done: false,
+            untold_since: matches!(admission, Admission::Fits).then_some(now),
+            stage: None,
             unplaced: false,
             resizing: false,
             context,
@@ -182,39 +190,22 @@ impl Worker {
         }
     }
 
-    /// Runs until nothing of the pod is left, or until shutdown, which leaves containers as they are.
-    pub(crate) async fn run(
-        &mut self,
-        mut latest: watch::Receiver<News>,
-        poke: Arc<Notify>,
-        shutdown: CancellationToken,
-    ) {
-        if shutdown.run_until_cancelled(Box::pin(self.check_place())).await.is_none() {
-            return;
-        }
+    /// Runs until nothing of the pod is left. If it is given up before, containers stay as they are.
+    pub(crate) async fn run(&mut self, mut latest: watch::Receiver<News>, poke: &Notify) {
+        Box::pin(self.check_place()).await;
         // The first news may already be that the pod is gone.
-        let first = latest.borrow_and_update().clone();
-        self.hear(first);
-        let mut look = true;
-        while !self.done {
-            if look {
-                match shutdown.run_until_cancelled(Box::pin(self.look())).await {
-                    None => return,
-                    Some(Ok(())) => {}
-                    Some(Err(error)) => {
-                        tracing::warn!(pod = %pod_ref(&self.pod), %error, "cannot look at the runtime");
-                        tokio::time::sleep(Duration::from_secs(1)).await;
-                        continue;
-                    }
-                }
+        self.hear_latest(&mut latest);
+        let (mut next, mut wake) = (Next::LookAndStep, Instant::now());
+        loop {
+            let has_changed = next != Next::Step && Box::pin(self.look_patiently()).await;
+            if has_changed || next != Next::Look {
+                wake = self.step();
             }
-            let wake = self.step();
             if self.done {
-                break;
+                return;
             }
-            let cause = shutdown.run_until_cancelled(self.rest(&mut latest, &poke, wake)).await;
-            let Some(cause) = cause.flatten() else { return };
-            look = self.take(cause);
+            let Some(cause) = self.rest(&mut latest, poke, wake).await else { return };
+            next = self.take(cause);
         }
     }
 
@@ -240,8 +231,9 @@ impl Worker {
         let wish = wish(&input, self.vanished, self.ended_at);
         let planned = plan(&input, wish);
         let stopped = wish != Wish::Run && self.is_stopped();
-        let wanted = status::compute(&input, wish, stopped, &self.context.facts);
-        let told = self.report(&subject, wanted, now);
+        let silence = self.silence(wish, &planned.actions, now);
+        let wanted = silence.is_none().then(|| status::compute(&input, wish, stopped, &self.context.facts));
+        let told = wanted.is_some_and(|wanted| self.report(&subject, wanted, now));
         if !stopped {
             self.remount(&subject, now);
         }
@@ -263,7 +255,8 @@ impl Worker {
         self.follow_resize(now);
         let clock = self.context.clock;
         let retry = self.memory.mount_retry;
-        let wakes = [planned.wake, self.report_after, self.mounted.renew, self.active_deadline(), retry];
+        let wakes =
+            [planned.wake, self.report_after, self.mounted.renew, self.active_deadline(), retry, silence];
         let held = self.held.values().copied();
         let next = wakes.into_iter().flatten().chain(held).filter(|at| *at > now).min();
         let audit = Instant::now() + AUDIT;

@@ -42,7 +42,8 @@ pub(super) enum Outcome {
     Stopped(ContainerId, Result<()>),
     Removed(ContainerId),
     Deleted(Result<()>),
-    Reported(Result<Box<Pod>>),
+    /// A status was sent; the text of the pod as it is then.
+    Reported(Result<String>),
 }
 
 /// What operations know of the pod at the time they begin.
@@ -227,5 +228,5 @@ pub(super) async fn send_status(subject: Subject, change: serde_json::Value, is_
     if is_over && subject.running.is_empty() {
         claims::release(&subject).await;
     }
-    Outcome::Reported(report::send(&subject, change).await.map(Box::new))
+    Outcome::Reported(report::send(&subject, change).await)
 }

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube::{
-    Api, Resource,
+    Resource,
     api::{DeleteParams, Patch, PatchParams, Preconditions, Request},
 };
 use serde_json::{Map, Value, json};
@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::ops::Subject;
 use crate::{
     Error, Result,
-    pod::{conditions::RESIZING, mirror::is_static, read, spec::pod_ref},
+    pod::{conditions::RESIZING, mirror::is_static, spec::pod_ref},
 };
 
 /// The strategic merge patch that turns `known` into `wanted`; `None` when there is nothing to change.
@@ -77,32 +77,33 @@ fn unset_lost(before: &Map<String, Value>, after: &mut Map<String, Value>) {
     }
 }
 
-/// Sends a [`difference`]; the pod as the API server has it then.
-pub(super) async fn send(subject: &Subject, status: Value) -> Result<Pod> {
+/// Sends a [`difference`]; the text of the pod as the API server has it then.
+pub(super) async fn send(subject: &Subject, status: Value) -> Result<String> {
     let whose = pod_ref(&subject.pod);
-    let patch = match is_static(&subject.pod) {
+    let mut patch = match is_static(&subject.pod) {
         // Its mirror has another uid, and is this pod's whatever that is.
-        true => json!({"status": status}),
+        true => json!({}),
         // The uid makes sure that a new pod of the same name is left alone.
-        false => json!({"metadata": {"uid": whose.uid}, "status": status}),
+        false => json!({"metadata": {"uid": whose.uid}}),
     };
+    patch["status"] = status;
     let pods = Request::new(Pod::url_path(&(), Some(&whose.namespace)));
     let request =
         pods.patch_subresource("status", &whose.name, &PatchParams::default(), &Patch::Strategic(patch));
-    let answer = subject.context.client.request_text(request.map_err(kube::Error::BuildRequest)?).await?;
-    read::text(&answer).map_err(|error| Error::Failed(format!("cannot read the pod: {error}")))
+    Ok(subject.context.client.request_text(request.map_err(kube::Error::BuildRequest)?).await?)
 }
 
 /// Removes the pod from the API, now that nothing of it runs. That it is gone already is fine.
 pub(super) async fn delete(subject: &Subject) -> Result<()> {
     let whose = pod_ref(&subject.pod);
-    let api: Api<Pod> = Api::namespaced(subject.context.client.clone(), &whose.namespace);
+    let pods = Request::new(Pod::url_path(&(), Some(&whose.namespace)));
     let params = DeleteParams {
         grace_period_seconds: Some(0),
         preconditions: Some(Preconditions { uid: Some(whose.uid), resource_version: None }),
         ..DeleteParams::default()
     };
-    match api.delete(&whose.name, &params).await {
+    let request = pods.delete(&whose.name, &params).map_err(kube::Error::BuildRequest)?;
+    match subject.context.client.request_text(request).await {
         Ok(_) => Ok(()),
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         Err(error) => Err(Error::from(error)),

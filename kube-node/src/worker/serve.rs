@@ -5,7 +5,6 @@ use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Notify, watch};
-use tokio_util::sync::CancellationToken;
 
 use super::{Admission, Context, Latest, News, Worker};
 use crate::pod::{backoff::Backoff, spec::pod_ref};
@@ -18,20 +17,16 @@ pub(crate) async fn serve(
     mut admission: Admission,
     latest: watch::Receiver<News>,
     poke: Arc<Notify>,
-    shutdown: CancellationToken,
 ) {
     let mut panics = None;
     loop {
-        let told = (latest.clone(), Arc::clone(&poke), shutdown.clone());
-        let Some((known, panic)) = attempt(&context, pod, admission.clone(), told).await else { return };
+        let Some((known, panic)) = attempt(&context, pod, &admission, &latest, &poke).await else { return };
         pod = known;
         let next = Backoff::next(panics.as_ref(), context.clock.now());
         let (name, wait) = (pod_ref(&pod), next.delay.unsigned_abs());
         tracing::error!(pod = %name, panic = in_words(&*panic), ?wait, "a pod's worker panicked and will be started again");
         panics = Some(next);
-        if shutdown.run_until_cancelled(tokio::time::sleep(wait)).await.is_none() {
-            return;
-        }
+        tokio::time::sleep(wait).await;
         if let Latest::Pod(now) = &latest.borrow().latest {
             pod = now.get();
         }
@@ -46,17 +41,18 @@ pub(crate) async fn serve(
 async fn attempt(
     context: &Arc<Context>,
     pod: Arc<Pod>,
-    admission: Admission,
-    (latest, poke, shutdown): (watch::Receiver<News>, Arc<Notify>, CancellationToken),
+    admission: &Admission,
+    latest: &watch::Receiver<News>,
+    poke: &Notify,
 ) -> Option<(Arc<Pod>, Box<dyn Any + Send>)> {
-    let new = || Box::new(Worker::new(Arc::clone(context), Arc::clone(&pod), admission));
+    let new = || Box::new(Worker::new(Arc::clone(context), Arc::clone(&pod), admission.clone()));
     let mut worker = match std::panic::catch_unwind(AssertUnwindSafe(new)) {
         Ok(worker) => worker,
         Err(panic) => return Some((pod, panic)),
     };
     drop(pod);
     // The worker goes with all that it knew, and what it shares is whole between any two of its steps.
-    let panic = AssertUnwindSafe(worker.run(latest, poke, shutdown)).catch_unwind().await.err()?;
+    let panic = AssertUnwindSafe(worker.run(latest.clone(), poke)).catch_unwind().await.err()?;
     Some((worker.into_known(), panic))
 }
 

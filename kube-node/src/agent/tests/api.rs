@@ -32,6 +32,8 @@ pub(crate) struct FakeApi {
     clock: Clock,
     /// How long the answer to a patch takes; watches tell of the change before.
     pub(crate) answers_after: Duration,
+    /// How long a watch takes for each change.
+    pub(crate) watches_after: Duration,
 }
 
 #[derive(Clone)]
@@ -107,7 +109,13 @@ fn merge(old: &mut Value, patch: Value) {
 impl FakeApi {
     pub(crate) fn new(clock: Clock) -> Self {
         let length = Arc::new(watch::channel(0).0);
-        Self { state: Arc::default(), length, clock, answers_after: Duration::ZERO }
+        Self {
+            state: Arc::default(),
+            length,
+            clock,
+            answers_after: Duration::ZERO,
+            watches_after: Duration::ZERO,
+        }
     }
 
     pub(crate) fn client(&self) -> kube::Client {
@@ -268,7 +276,7 @@ impl FakeApi {
             .split('&')
             .find_map(|q| q.strip_prefix("resourceVersion="))
             .and_then(|v| v.parse().ok());
-        let (state, length) = (Arc::clone(&self.state), self.length.subscribe());
+        let (state, length, delay) = (Arc::clone(&self.state), self.length.subscribe(), self.watches_after);
         let stream =
             futures::stream::unfold((from.unwrap_or(0usize), length), move |(mut next, mut length)| {
                 let (state, target) = (Arc::clone(&state), target.clone());
@@ -281,6 +289,9 @@ impl FakeApi {
                         };
                         next += 1;
                         if target.covers(&key) {
+                            if !delay.is_zero() {
+                                tokio::time::sleep(delay).await;
+                            }
                             let line = format!("{}\n", json!({"type": kind, "object": object}));
                             return Some((Ok(Frame::data(Bytes::from(line))), (next, length)));
                         }

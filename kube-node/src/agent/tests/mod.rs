@@ -15,6 +15,7 @@ mod sandbox;
 mod server;
 mod sidecars;
 mod statics;
+mod telling;
 mod volumes;
 
 use std::{sync::Arc, time::Duration};

@@ -1,6 +1,6 @@
 //! What the runtime has of the pod.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::Worker;
 use crate::{
@@ -15,8 +15,18 @@ const MESSAGE_LIMIT: usize = 4 << 10;
 const ALL_MESSAGES: usize = 12 << 10;
 
 impl Worker {
-    /// Asks the runtime what there is of this pod.
-    pub(super) async fn look(&mut self) -> Result<()> {
+    /// Asks the runtime what there is of this pod, until it answers; whether that is something else than before.
+    pub(super) async fn look_patiently(&mut self) -> bool {
+        loop {
+            match self.look().await {
+                Ok(observed) => return std::mem::replace(&mut self.observed, observed) != self.observed,
+                Err(error) => tracing::warn!(pod = %pod_ref(&self.pod), %error, "cannot look at the runtime"),
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    async fn look(&mut self) -> Result<Observed> {
         let uid = pod_ref(&self.pod).uid;
         let runtime = &self.context.runtime;
         let sandboxes = runtime.sandboxes(&SandboxFilter::of_pod(uid.clone())).await?;
@@ -34,11 +44,11 @@ impl Worker {
         self.last_words.retain(|id, _| found.iter().any(|c| c.id == *id));
         self.memory.given.retain(|id, _| found.iter().any(|c| c.id == *id));
         self.adopt(&found).await;
-        self.observed = Observed::new(sandboxes, found);
-        if let Some(ready) = self.observed.ready_sandbox() {
+        let observed = Observed::new(sandboxes, found);
+        if let Some(ready) = observed.ready_sandbox() {
             self.memory.addresses.clone_from(&ready.ips);
         }
-        Ok(())
+        Ok(observed)
     }
 
     /// Finds out what containers have that run already.

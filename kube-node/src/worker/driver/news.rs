@@ -1,28 +1,28 @@
-//! What the API server says, and what it is told.
+//! What the API server says.
 
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus};
+use tokio::sync::watch;
 
-use super::{RETRY, Worker};
+use super::Worker;
 use crate::{
-    Result,
     pod::{
         conditions::RESIZING,
         mirror::{is_mirror, is_static, with_status_of},
         phase::{is_final, phase, says_over},
-        spec::{containers, pod_ref},
+        spec::containers,
     },
     volumes::shows_pod,
-    worker::{
-        Latest, News,
-        ops::{Subject, send_status},
-        report::difference,
-    },
+    worker::{Latest, News},
 };
 
 impl Worker {
+    pub(super) fn hear_latest(&mut self, latest: &mut watch::Receiver<News>) {
+        let news = latest.borrow_and_update().clone();
+        self.hear(news);
+    }
+
     /// Takes what the API server says.
     pub(super) fn hear(&mut self, news: News) {
         match news.latest {
@@ -40,10 +40,8 @@ impl Worker {
     }
 
     /// Takes the answer to a report. What the pod may use is only in what the agent tells, and so is another specification.
-    fn accept_answer(&mut self, answer: Pod) {
+    pub(super) fn accept_answer(&mut self, answer: Pod) {
         match answer.metadata.generation == self.pod.metadata.generation {
-            // The watch has told of this, or of later changes, before.
-            _ if version(&answer).is_some() && version(&answer) <= version(&self.pod) => {}
             true => self.accept(Arc::new(Pod { spec: self.pod.spec.clone(), ..answer })),
             false => {
                 Arc::make_mut(&mut self.pod).metadata.resource_version = answer.metadata.resource_version;
@@ -53,6 +51,9 @@ impl Worker {
     }
 
     fn accept(&mut self, pod: Arc<Pod>) {
+        if Arc::ptr_eq(&pod, &self.known) {
+            return;
+        }
         // The answer to a report about a static pod is its mirror, of which only the status counts.
         let pod = if is_mirror(&pod) { Arc::new(with_status_of(&self.pod, Some(&pod))) } else { pod };
         // The answer to a status patch may overtake the watch.
@@ -64,6 +65,9 @@ impl Worker {
         let respec = self.pod.spec != pod.spec;
         let (old, new) = (&self.pod.metadata, &pod.metadata);
         let relabelled = (&old.labels, &old.annotations) != (&new.labels, &new.annotations);
+        if old.deletion_timestamp.is_none() && new.deletion_timestamp.is_some() {
+            self.untold_since = Some(self.context.clock.now());
+        }
         self.outdated |= (respec || relabelled) && shows_pod(&pod);
         let mut status = overlay(pod.status.clone().unwrap_or_default(), self.pod.status.clone());
         believe_end(&pod, &mut status);
@@ -76,52 +80,11 @@ impl Worker {
     }
 
     /// A decoded pod takes 10 KB and more, so it is copied only for a status that the API server does not have.
-    fn set_status(&mut self, status: PodStatus) {
+    pub(super) fn set_status(&mut self, status: PodStatus) {
         if self.known.status.as_ref() == Some(&status) {
             self.pod = Arc::clone(&self.known);
         } else if self.pod.status.as_ref() != Some(&status) {
             Arc::make_mut(&mut self.pod).status = Some(status);
-        }
-    }
-
-    /// Takes a status as the pod's, and sends it when it differs; true when the API server has it.
-    pub(super) fn report(&mut self, subject: &Subject, wanted: PodStatus, now: Timestamp) -> bool {
-        self.set_status(wanted);
-        // A static pod without a mirror has nowhere to be told of; its name may be another pod's.
-        let unseen = is_static(&self.pod) && self.pod.metadata.resource_version.is_none();
-        if self.reporting || unseen || self.vanished.is_some() || Arc::ptr_eq(&self.pod, &self.known) {
-            return !self.reporting;
-        }
-        let none = PodStatus::default();
-        let [known, wanted] = [&self.known, &self.pod].map(|pod| pod.status.as_ref().unwrap_or(&none));
-        let Some(change) = difference(known, wanted) else { return true };
-        if self.report_after.is_some_and(|at| at > now) {
-            return false;
-        }
-        let is_over = says_over(wanted);
-        self.reporting = true;
-        self.reported_over.clone_from(&self.pod.metadata.resource_version);
-        let subject = subject.clone();
-        self.ops.spawn(async move { (None, send_status(subject, change, is_over).await) });
-        false
-    }
-
-    pub(super) fn reported(&mut self, result: Result<Box<Pod>>, now: Timestamp) {
-        self.reporting = false;
-        match result {
-            Ok(pod) => {
-                // A patch that changes nothing would be sent again at once, for ever. The version is the one before it was sent: the watch
-                // may have told of the change before the answer did.
-                let in_vain = pod.metadata.resource_version == self.reported_over;
-                self.report_after = in_vain.then(|| now + RETRY);
-                self.accept_answer(*pod);
-            }
-            // Gone: the watch will say so.
-            Err(error) if error.is_not_found() => self.report_after = Some(now + RETRY),
-            Err(error) => {
-                tracing::warn!(pod = %pod_ref(&self.pod), %error, "cannot report the status");
-                self.report_after = Some(now + RETRY);
-            }
         }
     }
 }
@@ -138,7 +101,7 @@ fn believe_end(known: &Pod, own: &mut PodStatus) {
 }
 
 /// How new a pod is.
-fn version(pod: &Pod) -> Option<u64> {
+pub(super) fn version(pod: &Pod) -> Option<u64> {
     pod.metadata.resource_version.as_deref()?.parse().ok()
 }
 

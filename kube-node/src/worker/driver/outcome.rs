@@ -140,7 +140,6 @@ impl Worker {
 
     /// Tells once per wait that a container waits.
     pub(super) fn say_backoff(&mut self, now: Timestamp) {
-        let pod = full_name(&pod_ref(&self.pod));
         let mut tell = |name: &str, key: Timestamp, message: String| {
             if self.told_backoff.insert(name.to_owned(), key) != Some(key) {
                 self.context.events.pod(&self.pod, Some(name), Level::Warning, "BackOff", message);
@@ -161,6 +160,7 @@ impl Worker {
             };
             let failed = ended.finished_at.unwrap_or(ended.created_at);
             if Backoff::until(Some(backoff), failed, now).is_some() && ended.reason != ContainerReason::None {
+                let pod = full_name(&pod_ref(&self.pod));
                 tell(name, failed, format!("Back-off restarting failed container {name} in pod {pod}"));
             }
         }

@@ -24,12 +24,22 @@ static NO_POD: LazyLock<Arc<Pod>> = LazyLock::new(Arc::default);
 /// Why a worker goes on.
 pub(super) enum Cause {
     News(News),
-    /// The runtime has something new, or it is time.
-    Look,
+    /// The runtime may have something new.
+    Poke,
+    Time,
     Done(Result<(Option<Busy>, Outcome), JoinError>),
     Verdict(Verdict),
     /// An object that a volume shows has changed.
     Object,
+}
+
+/// What a worker does then.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Next {
+    Step,
+    /// It looks at the runtime, and takes a step if it finds something new: mostly it hears of what it has done itself.
+    Look,
+    LookAndStep,
 }
 
 impl Worker {
@@ -43,13 +53,19 @@ impl Worker {
         let packed = self.pack(latest);
         let cause = self.wait(latest, poke, until).await?;
         packed.inspect(|pod| self.unpack(pod));
+        if let Cause::Done(Ok((_, Outcome::Reported(Ok(answer))))) = &cause {
+            self.await_echo(latest, answer).await;
+        }
         Some(cause)
     }
 
     /// Lets go of the decoded pod if nothing is under way and the API server knows all.
     fn pack(&mut self, latest: &watch::Receiver<News>) -> Option<Kept> {
         let Latest::Pod(kept) = latest.borrow().latest.clone() else { return None };
-        if !self.ops.is_empty() || !Arc::ptr_eq(&self.pod, &self.known) || !kept.pack(&self.known) {
+        if !self.ops.is_empty()
+            || !Arc::ptr_eq(&self.pod, &self.known)
+            || !kept.pack(&self.known, &self.context.model)
+        {
             return None;
         }
         (self.pod, self.known, self.containers) = (NO_POD.clone(), NO_POD.clone(), Arc::default());
@@ -74,17 +90,22 @@ impl Worker {
             Some(joined) = self.ops.join_next() => Cause::Done(joined),
             Some(verdict) = self.probes.verdict() => Cause::Verdict(verdict),
             () = changed_object(&mut self.changes) => Cause::Object,
-            () = poke.notified() => Cause::Look,
-            () = tokio::time::sleep_until(until) => Cause::Look,
+            () = poke.notified() => Cause::Poke,
+            () = tokio::time::sleep_until(until) => Cause::Time,
         })
     }
 
-    /// Takes what has happened, and says whether the runtime may have something new.
-    pub(super) fn take(&mut self, cause: Cause) -> bool {
-        let look = !matches!(cause, Cause::News(_) | Cause::Verdict(_));
+    /// Takes what has happened.
+    pub(super) fn take(&mut self, cause: Cause) -> Next {
+        let next = match &cause {
+            Cause::News(_) | Cause::Verdict(_) => Next::Step,
+            Cause::Done(Ok((_, Outcome::Reported(Ok(_)) | Outcome::Mounted(Ok(_))))) => Next::Step,
+            Cause::Poke => Next::Look,
+            Cause::Done(_) | Cause::Time | Cause::Object => Next::LookAndStep,
+        };
         match cause {
             Cause::News(news) => self.hear(news),
-            Cause::Look => {}
+            Cause::Poke | Cause::Time => {}
             Cause::Done(Ok((busy, outcome))) => self.finish(busy, outcome),
             // What it has left nobody knows: another worker looks at everything anew.
             Cause::Done(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
@@ -92,7 +113,7 @@ impl Worker {
             Cause::Verdict(verdict) => apply(&verdict, &self.containers, &self.observed, &mut self.memory),
             Cause::Object => (self.memory.mount_retry, self.outdated) = (None, true),
         }
-        look
+        next
     }
 }
 

@@ -56,7 +56,7 @@ impl Stages {
 
 impl Worker {
     /// Tells how far the pod's end is; `told` is whether the API server knows its status.
-    pub(super) fn tell_stage(&self, wish: Wish, told: bool, now: Timestamp) {
+    pub(super) fn tell_stage(&mut self, wish: Wish, told: bool, now: Timestamp) {
         let is_over = wish != Wish::Run || is_final(phase(&self.input(now)));
         let has_sandbox =
             self.observed.sandboxes().iter().any(|sandbox| sandbox.state == SandboxState::Ready);
@@ -65,6 +65,8 @@ impl Worker {
             false if told && self.memory.volumes == Volumes::Unmounted => Stage::Settled,
             false => Stage::Ended,
         };
-        self.context.stages.set(&pod_ref(&self.pod).uid, stage);
+        if self.stage.replace(stage) != Some(stage) {
+            self.context.stages.set(&pod_ref(&self.pod).uid, stage);
+        }
     }
 }
