@@ -24,6 +24,11 @@ pub struct Config {
     /// because a store or a member was started anew. etcd's is 5 minutes if it is enabled. All members of a group must know it.
     /// Default never.
     pub lease_checkpoints: Option<Duration>,
+    /// Whether values are compressed in memory 256 revisions after they were written, by a [`Packer`](crate::Packer). That costs a
+    /// few microseconds for a write and about one for each read; what is older than the history when a store is opened stays
+    /// whole. The quota, the disk and all answers are the same, but that a watcher whom a compaction overtakes up to its very
+    /// next revision is not told what that revision replaced, as in etcd. Default `false`.
+    pub pack: bool,
     /// Seed of the identifiers that the store chooses for leases; `None` takes one from the system. Default `None`.
     pub seed: Option<u64>,
 }
@@ -49,6 +54,7 @@ impl Default for Config {
             progress_interval: Duration::from_secs(600),
             auto_compaction: AutoCompaction::Age(Duration::from_secs(300)),
             lease_checkpoints: None,
+            pack: false,
             seed: None,
         }
     }

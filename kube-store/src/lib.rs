@@ -34,7 +34,7 @@
 //!
 //! Write your program against `Arc<dyn Store>`, and it is the same with each of them: begin with the first, and change one line when
 //! it has to last. Everything is held in memory too, so a store is for what fits there; answers cost no disk, and writes one sync
-//! for all that wait together.
+//! for all that wait together. With [`Config::pack`] values that resemble each other take a fraction of their size there.
 //!
 //! # Map
 //! - [`Store`] is the seam; [`StoreExt`] adds conveniences to every implementation. Requests and answers are plain values:
@@ -61,6 +61,7 @@ mod lease;
 mod measure;
 mod memory;
 mod mvcc;
+mod packer;
 #[cfg(feature = "raft")]
 pub mod raft;
 mod range;
@@ -85,6 +86,7 @@ pub use ext::{StoreExt, Swap};
 pub use key_value::{KeyRange, KeyValue, Revision};
 pub use lease::{LeaseRequest, LeaseResponse};
 pub use memory::MemoryStore;
+pub use packer::{Packed, Packer};
 pub use range::{RangeContent, RangeRequest, RangeResponse, Sort, SortOrder, SortTarget};
 pub use rooted::RootedStore;
 pub use store::{Store, StoreStatus};

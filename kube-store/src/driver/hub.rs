@@ -117,7 +117,7 @@ impl Hub {
             woken.extend(self.slots.get_mut(&id).and_then(|slot| slot.waker.take()));
         }
         for revision in revisions {
-            for event in state.events(revision).unwrap_or_default() {
+            for event in state.events(revision).unwrap_or_default().iter() {
                 let by_key = self.by_key.get(&event.kv.key).into_iter().flatten();
                 let around = self.ranges.iter().filter(|(_, range)| range.contains(&event.kv.key));
                 for id in by_key.chain(around.map(|(id, _)| id)) {

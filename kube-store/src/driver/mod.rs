@@ -171,7 +171,17 @@ impl Shared {
             return Vec::new();
         }
         self.wake_for_compaction(state);
-        self.hub.lock().publish(state, revisions)
+        let before = revisions.start() - 1;
+        let woken = self.hub.lock().publish(state, revisions);
+        self.pack(state, before);
+        woken
+    }
+
+    /// Packs twice as many revisions as have become visible after `before`, which also catches up with what was loaded.
+    fn pack(&self, state: &mut State, before: Revision) {
+        if self.config.pack {
+            state.pack(usize::try_from(2 * (state.visible() - before)).unwrap_or(0).min(STEP));
+        }
     }
 
     fn wake_for_compaction(&self, state: &State) {

@@ -54,6 +54,7 @@ impl Driver {
         let given = change(&mut state);
         shared.count_records(&state);
         let woken = shared.tell(&state, before);
+        shared.pack(&mut state, before);
         drop(state);
         woken.into_iter().for_each(std::task::Waker::wake);
         given

@@ -84,6 +84,9 @@ impl Watcher {
             if bytes >= self.shared.config.watch_batch_bytes || revision - from >= LOOK {
                 return Ok(Some(revision));
             }
+            if !state.touches(revision, &self.request.range) {
+                continue;
+            }
             let all = state.events(revision).unwrap_or_default();
             let events: Vec<_> = all.iter().filter_map(|event| self.select(event)).collect();
             if !events.is_empty() {

@@ -1,8 +1,11 @@
 //! Doing a transaction.
 
+use bytes::Bytes;
+
 use super::State;
-use super::history::Version;
+use super::history::History;
 use super::scan::Scan;
+use super::version::Version;
 use crate::{
     Compare, DeleteRequest, DeleteResponse, Event, EventKind, KeyRange, KeyValue, Op, OpResult, Precondition,
     PutRequest, PutResponse, RangeRequest, Result, Revision, TxnRequest, TxnResponse,
@@ -64,13 +67,13 @@ impl State {
 
     fn compare(&self, compare: &Compare, at: Revision) -> bool {
         if let KeyRange::Key(key) = &compare.range {
-            return compare.holds(self.at(key, at));
+            return self.at(key, at).map_or_else(|| compare.holds(None), |version| version.passes(compare));
         }
         let mut kvs = self.histories(&compare.range).filter_map(|(_, h)| h.at(at)).peekable();
         if kvs.peek().is_none() {
             return compare.holds(None);
         }
-        kvs.all(|kv| compare.holds(Some(kv)))
+        kvs.all(|version| version.passes(compare))
     }
 
     /// Refuses what would fail half way; puts before ranges, as etcd does, so that the error is the same.
@@ -147,34 +150,28 @@ impl Run<'_> {
     }
 
     fn put(&mut self, put: PutRequest) -> PutResponse {
-        let old = self.state.index.get(&put.key).and_then(|history| history.current());
-        let mut kv = KeyValue {
+        let known = self.state.index.get_key_value(&put.key);
+        let old = known.and_then(|(_, history)| history.current());
+        let before = old.map(Version::counters);
+        let kv = KeyValue {
             // One allocation per key, however often it is written.
-            key: old.map_or(put.key, |old| old.key.clone()),
-            value: put.value,
-            create_revision: old.map_or(self.revision, |old| old.create_revision),
+            key: known.map_or(put.key, |(key, _)| key.clone()),
+            value: old.filter(|_| put.ignore_value).map_or(put.value, Version::value),
+            create_revision: before.as_ref().map_or(self.revision, |old| old.create_revision),
             mod_revision: self.revision,
-            version: old.map_or(1, |old| old.version + 1),
-            lease: put.lease,
+            version: before.map_or(1, |old| old.version + 1),
+            lease: old.filter(|_| put.ignore_lease).map_or(put.lease, |old| old.lease),
         };
-        if let Some(old) = old {
-            if put.ignore_value {
-                kv.value = old.value.clone();
-            }
-            if put.ignore_lease {
-                kv.lease = old.lease;
-            }
-        }
         let prev = self.record(EventKind::Put, kv);
         PutResponse { revision: self.current(), prev: prev.filter(|_| put.prev_kv) }
     }
 
     fn delete(&mut self, request: DeleteRequest) -> DeleteResponse {
         let mut response = DeleteResponse::default();
-        let live = |history: &super::history::History| history.current().map(|kv| kv.key.clone());
+        let live = |(key, history): (&Bytes, &History)| history.current().map(|_| key.clone());
         let keys: Vec<_> = match &request.range {
-            KeyRange::Key(key) => self.state.index.get(key).and_then(live).into_iter().collect(),
-            range => self.state.histories(range).filter_map(|(_, history)| live(history)).collect(),
+            KeyRange::Key(key) => self.state.index.get_key_value(key).and_then(live).into_iter().collect(),
+            range => self.state.histories(range).filter_map(live).collect(),
         };
         for key in keys {
             let tombstone = KeyValue { key, mod_revision: self.revision, ..KeyValue::default() };
@@ -188,7 +185,7 @@ impl Run<'_> {
 
     fn record(&mut self, kind: EventKind, kv: KeyValue) -> Option<KeyValue> {
         let sub = u32::try_from(self.events.len()).unwrap_or(u32::MAX);
-        let prev = self.state.add_version(Version { kv: kv.clone(), sub });
+        let prev = self.state.add_version(kv.clone(), sub);
         self.events.push(Event { kind, kv, prev: prev.clone() });
         prev
     }

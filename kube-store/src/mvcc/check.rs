@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{State, history::Version};
+use super::{State, version::Version};
 use crate::{
     Compare, CompareTarget, Config, Error, InvalidRequest, KeyRange, Op, PutRequest, RangeRequest,
     TxnRequest, WatchRequest,

@@ -1,8 +1,11 @@
 //! Forgetting history.
 
+use bytes::Bytes;
+
 use super::history::History;
+use super::log::Entry;
 use super::{Change, State};
-use crate::{Error, Event, Result, Revision};
+use crate::{Error, Result, Revision};
 
 impl State {
     /// Moves the start of history to `revision`. What lies before cannot be read from now on; [`State::sweep`] frees it.
@@ -24,31 +27,32 @@ impl State {
         for _ in 0..budget {
             if self.log.first() >= self.compacted {
                 // What the revision itself replaced is unreachable too, but its events are still watched.
-                let events = self.log.get(self.compacted).map(Box::from).unwrap_or_default();
-                self.sweep_keys(&events);
+                let keys: Vec<_> =
+                    self.log.get(self.compacted).into_iter().flat_map(Entry::keys).cloned().collect();
+                self.sweep_keys(keys.iter());
                 return true;
             }
             match self.log.pop() {
-                Some(events) => self.sweep_keys(&events),
+                Some(entry) => self.sweep_keys(entry.keys()),
                 None => return true,
             }
         }
         false
     }
 
-    fn sweep_keys(&mut self, events: &[Event]) {
-        for event in events {
-            let Some(history) = self.index.get_mut(&event.kv.key) else { continue };
+    fn sweep_keys<'k>(&mut self, keys: impl Iterator<Item = &'k Bytes>) {
+        for key in keys {
+            let Some(history) = self.index.get_mut(key) else { continue };
             let mut forgetting = Forgetting { bytes: &mut self.bytes, outbox: &mut self.outbox };
-            if forgetting.forget(history, self.compacted) {
-                self.index.remove(&event.kv.key);
+            if forgetting.forget(key, history, self.compacted) {
+                self.index.remove(key);
             }
         }
     }
 
     /// Drops what compaction made unreachable of a key that is not in the index yet; answers whether nothing is left.
-    pub(super) fn forget(&mut self, history: &mut History) -> bool {
-        Forgetting { bytes: &mut self.bytes, outbox: &mut self.outbox }.forget(history, self.compacted)
+    pub(super) fn forget(&mut self, key: &[u8], history: &mut History) -> bool {
+        Forgetting { bytes: &mut self.bytes, outbox: &mut self.outbox }.forget(key, history, self.compacted)
     }
 }
 
@@ -59,11 +63,11 @@ struct Forgetting<'a> {
 }
 
 impl Forgetting<'_> {
-    fn forget(&mut self, history: &mut History, compacted: Revision) -> bool {
+    fn forget(&mut self, key: &[u8], history: &mut History, compacted: Revision) -> bool {
         history.compact(compacted, |version| {
-            *self.bytes = self.bytes.saturating_sub(version.cost());
+            *self.bytes = self.bytes.saturating_sub(version.cost(key));
             if let Some(outbox) = self.outbox.as_mut() {
-                outbox.push(Change::Drop { revision: version.kv.mod_revision, sub: version.sub });
+                outbox.push(Change::Drop { revision: version.revision, sub: version.sub });
             }
         })
     }

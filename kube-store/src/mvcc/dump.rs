@@ -8,6 +8,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::log::Entry;
 use super::{Change, State};
 use crate::Revision;
 
@@ -54,10 +55,10 @@ impl Dump {
         if let Next::Key(after) = &mut self.next {
             let from = after.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key.as_ref()));
             let mut histories = state.index.range::<[u8], _>((from, Bound::Unbounded));
-            let found = histories.find_map(|(key, history)| Some((key, history.version_at(self.first - 1)?)));
+            let found = histories.find_map(|(key, history)| Some((key, history.at(self.first - 1)?)));
             if let Some((key, version)) = found {
                 *after = Some(key.clone());
-                return Some(Change::Write { sub: version.sub, kv: version.kv.clone() });
+                return Some(Change::Write { sub: version.sub, kv: version.kv(key) });
             }
             self.next = Next::Event(self.first, 0);
         }
@@ -67,13 +68,20 @@ impl Dump {
     fn next_event(&mut self, state: &State) -> Option<Change> {
         let Next::Event(revision, number) = &mut self.next else { return None };
         while *revision <= self.last {
-            let events = state.log.get(*revision)?;
-            if let Some(event) = events.get(*number) {
-                let sub = u32::try_from(*number).unwrap_or(u32::MAX);
-                *number += 1;
-                return Some(Change::Write { sub, kv: event.kv.clone() });
+            let (entry, sub) = (state.log.get(*revision)?, u32::try_from(*number).unwrap_or(u32::MAX));
+            let Some(key) = entry.key(*number) else {
+                (*revision, *number) = (*revision + 1, 0);
+                continue;
+            };
+            let kv = match entry {
+                Entry::Events(events) => events.get(*number).map(|event| event.kv.clone()),
+                // What a sweep has taken already nobody can read.
+                Entry::Keys(_) => state.recall(key, *revision, sub).map(|event| event.kv),
+            };
+            *number += 1;
+            if let Some(kv) = kv {
+                return Some(Change::Write { sub, kv });
             }
-            (*revision, *number) = (*revision + 1, 0);
         }
         None
     }

@@ -1,32 +1,9 @@
 //! The kept versions of one key.
 
-use crate::{KeyValue, Revision};
+use bytes::Bytes;
 
-/// One version: the key as a transaction left it, and which of the transaction's events it was. A version number of 0 says
-/// that the key was deleted.
-#[derive(Debug, Clone)]
-pub(crate) struct Version {
-    pub(crate) kv: KeyValue,
-    pub(crate) sub: u32,
-}
-
-impl Version {
-    fn live(&self) -> Option<&Self> {
-        (self.kv.version > 0).then_some(self)
-    }
-
-    /// Memory the version takes, bookkeeping included.
-    pub(crate) fn cost(&self) -> u64 {
-        Self::cost_of(self.kv.bytes())
-    }
-
-    /// The same for a key and value of so many bytes.
-    pub(super) fn cost_of(bytes: usize) -> u64 {
-        /// Index entry, log entry and allocation headers, measured roughly.
-        const BOOKKEEPING: usize = 320;
-        (bytes + BOOKKEEPING) as u64
-    }
-}
+use super::version::Version;
+use crate::{Packer, Revision};
 
 /// All kept versions of one key. The latest is held in place, so that a key without history takes no second allocation.
 #[derive(Debug)]
@@ -52,34 +29,50 @@ impl History {
 
     /// Revision of the oldest version.
     pub(crate) fn first_revision(&self) -> Revision {
-        self.older.first().map_or(self.latest.kv.mod_revision, |version| version.kv.mod_revision)
+        self.older.first().map_or(self.latest.revision, |version| version.revision)
     }
 
     /// The key as it is after the newest transaction, `None` when deleted.
-    pub(crate) fn current(&self) -> Option<&KeyValue> {
-        self.latest.live().map(|version| &version.kv)
-    }
-
-    /// The key as it was at `revision`.
-    pub(crate) fn at(&self, revision: Revision) -> Option<&KeyValue> {
-        self.version_at(revision).map(|version| &version.kv)
+    pub(crate) fn current(&self) -> Option<&Version> {
+        Some(&self.latest).filter(|version| version.is_live())
     }
 
     /// The version that was the newest at `revision`, `None` when the key did not exist then.
-    pub(crate) fn version_at(&self, revision: Revision) -> Option<&Version> {
-        if self.latest.kv.mod_revision <= revision {
-            return self.latest.live();
+    pub(crate) fn at(&self, revision: Revision) -> Option<&Version> {
+        if self.latest.revision <= revision {
+            return self.current();
         }
-        let after = self.older.partition_point(|v| v.kv.mod_revision <= revision);
-        self.older.get(after.checked_sub(1)?)?.live()
+        let after = self.older.partition_point(|v| v.revision <= revision);
+        self.older.get(after.checked_sub(1)?).filter(|version| version.is_live())
+    }
+
+    /// The version that an event made, after the one that it replaced.
+    pub(super) fn change(&self, revision: Revision, sub: u32) -> Option<(Option<&Version>, &Version)> {
+        let at = self.count_before(revision, sub);
+        let version = self.older.get(at).unwrap_or(&self.latest);
+        let prev = at.checked_sub(1).and_then(|at| self.older.get(at)).filter(|prev| prev.is_live());
+        ((version.revision, version.sub) == (revision, sub)).then_some((prev, version))
+    }
+
+    /// Packs the version that an event made.
+    pub(super) fn pack(&mut self, key: &Bytes, revision: Revision, sub: u32, packer: &mut Packer) {
+        let at = self.count_before(revision, sub);
+        if at == self.older.len() {
+            self.older.shrink_to_fit();
+        }
+        self.older.get_mut(at).unwrap_or(&mut self.latest).pack(key, packer);
+    }
+
+    fn count_before(&self, revision: Revision, sub: u32) -> usize {
+        self.older.partition_point(|v| (v.revision, v.sub) < (revision, sub))
     }
 
     /// Drops what no read at or after `revision` can see, handing each dropped version to `dropped`; answers whether
     /// nothing is left. A delete exactly at `revision` stays until the next compaction, so that a watch from there still
     /// reports it after the store was opened again.
     pub(crate) fn compact(&mut self, revision: Revision, mut dropped: impl FnMut(&Version)) -> bool {
-        let spent = |v: &Version| v.kv.version == 0 && v.kv.mod_revision < revision;
-        if self.latest.kv.mod_revision <= revision {
+        let spent = |v: &Version| !v.is_live() && v.revision < revision;
+        if self.latest.revision <= revision {
             // With its room: most keys are not changed again for long.
             std::mem::take(&mut self.older).iter().for_each(&mut dropped);
             let gone = spent(&self.latest);
@@ -88,7 +81,7 @@ impl History {
             }
             return gone;
         }
-        let seen = self.older.partition_point(|v| v.kv.mod_revision <= revision);
+        let seen = self.older.partition_point(|v| v.revision <= revision);
         let last_is_spent = seen.checked_sub(1).and_then(|i| self.older.get(i)).is_some_and(spent);
         let cut = if last_is_spent { seen } else { seen.saturating_sub(1) };
         self.older.drain(..cut).for_each(|v| dropped(&v));

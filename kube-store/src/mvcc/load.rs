@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::history::{History, Version};
-use super::log::Log;
+use super::history::History;
+use super::log::{Entry, Log};
+use super::version::Version;
 use super::{Change, State};
 use crate::engine::Engine;
 use crate::{Error, Event, EventKind, KeyValue, Result, Revision};
@@ -118,15 +119,21 @@ impl Loader {
         if place.revision < self.state.log.first() {
             return self.base.get(place.at);
         }
-        self.state.log.get(place.revision)?.get(place.at).map(|event| &event.kv)
+        let Entry::Events(events) = self.state.log.get(place.revision)? else { return None };
+        events.get(place.at).map(|event| &event.kv)
     }
 
-    /// Notes in an event what it has replaced, and lets it share the memory of its key. Answers the version.
-    fn link(&mut self, place: Place, key: Option<&Bytes>, prev: Option<&KeyValue>) -> Option<Version> {
+    /// Notes in an event what it has replaced, and lets it share the memory of its key. Answers the key and the version.
+    fn link(
+        &mut self,
+        place: Place,
+        key: Option<&Bytes>,
+        prev: Option<&Version>,
+    ) -> Option<(Bytes, Version)> {
         let in_log = place.revision >= self.state.log.first();
         let kv = if in_log {
-            let event = self.state.log.get_mut(place.revision)?.get_mut(place.at)?;
-            event.prev = prev.cloned();
+            let event = self.state.log.events_mut(place.revision)?.get_mut(place.at)?;
+            event.prev = prev.zip(key).map(|(prev, key)| prev.kv(key));
             &mut event.kv
         } else {
             self.base.get_mut(place.at)?
@@ -135,7 +142,7 @@ impl Loader {
             kv.key = key.clone();
         }
         let kv = if in_log { kv.clone() } else { std::mem::take(kv) };
-        Some(Version { kv, sub: place.sub })
+        Some(Version::new(kv, place.sub))
     }
 
     /// Makes the index. A place never lacks what it was made for.
@@ -147,12 +154,12 @@ impl Loader {
             let same = all.last_mut().filter(|(key, _)| self.at(place).is_some_and(|kv| kv.key == *key));
             if let Some((key, history)) = same {
                 let version = self.link(place, Some(key), history.current());
-                version.into_iter().for_each(|version| history.push(version));
+                version.into_iter().for_each(|(_, version)| history.push(version));
                 continue;
             }
             self.close(&mut all);
-            if let Some(version) = self.link(place, None, None) {
-                all.push((version.kv.key.clone(), History::new(version)));
+            if let Some((key, version)) = self.link(place, None, None) {
+                all.push((key, History::new(version)));
             }
         }
         self.close(&mut all);
@@ -163,11 +170,11 @@ impl Loader {
     fn close(&mut self, all: &mut Vec<(Bytes, History)>) {
         let Some((key, history)) = all.last_mut() else { return };
         let state = &mut self.state;
-        state.bytes += history.versions().map(Version::cost).sum::<u64>();
-        let gone = history.first_revision() <= state.compacted && state.forget(history);
-        if let Some(kv) = history.current() {
+        state.bytes += history.versions().map(|version| version.cost(key)).sum::<u64>();
+        let gone = history.first_revision() <= state.compacted && state.forget(key, history);
+        if let Some(version) = history.current() {
             state.keys += 1;
-            state.leases.rebind(key, 0, kv.lease);
+            state.leases.rebind(key, 0, version.lease);
         }
         if gone {
             all.pop();

@@ -15,11 +15,13 @@ mod history;
 mod lease;
 mod load;
 mod log;
+mod pack;
 mod places;
 mod record;
 mod scan;
 mod side;
 mod state;
+mod version;
 
 pub(crate) use check::{check_range, check_txn, check_watch};
 #[cfg(feature = "raft")]

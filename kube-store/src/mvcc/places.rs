@@ -29,7 +29,7 @@ impl Places {
                 self.next = key.clone();
                 return Ok(false);
             }
-            if let Some(version) = history.version_at(self.at).filter(|version| version.sub > 0) {
+            if let Some(version) = history.at(self.at).filter(|version| version.sub > 0) {
                 self.found.insert(key.clone(), version.sub);
             }
         }

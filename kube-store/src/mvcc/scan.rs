@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::State;
+use super::version::Version;
 use crate::{KeyValue, RangeContent, RangeRequest, RangeResponse, Result, Revision};
 
 /// A range being read at one revision.
@@ -115,24 +116,25 @@ impl Scan {
                 self.next = key.clone();
                 return Ok(false);
             }
-            if let Some(kv) = history.at(self.at) {
+            if let Some(version) = history.at(self.at) {
                 self.count += 1;
-                self.collect(kv);
+                self.collect(key, version);
             }
         }
         Ok(true)
     }
 
-    fn collect(&mut self, kv: &KeyValue) {
-        if self.kvs.len() >= self.enough || !self.request.admits(kv) {
+    fn collect(&mut self, key: &Bytes, version: &Version) {
+        if self.kvs.len() >= self.enough || !self.request.admits(&version.counters()) {
             return;
         }
         match self.request.content {
             RangeContent::CountOnly => {}
-            RangeContent::KeysAndValues => self.kvs.push(kv.clone()),
             // Sorting by value needs the values until the end.
-            RangeContent::KeysOnly if self.request.sort.is_some() => self.kvs.push(kv.clone()),
-            RangeContent::KeysOnly => self.kvs.push(without_value(kv)),
+            RangeContent::KeysOnly if self.request.sort.is_none() => {
+                self.kvs.push(KeyValue { key: key.clone(), ..version.counters() })
+            }
+            RangeContent::KeysOnly | RangeContent::KeysAndValues => self.kvs.push(version.kv(key)),
         }
     }
 
@@ -158,10 +160,6 @@ impl Scan {
         scan.step(state, usize::MAX)?;
         Ok(scan.finish())
     }
-}
-
-fn without_value(kv: &KeyValue) -> KeyValue {
-    KeyValue { value: Bytes::new(), key: kv.key.clone(), ..*kv }
 }
 
 #[cfg(test)]

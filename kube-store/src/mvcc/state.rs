@@ -5,18 +5,20 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::history::{History, Version};
+use super::history::History;
 use super::lease::Leases;
 use super::log::Log;
 use super::record::{Change, encode_version};
+use super::version::Version;
 use crate::engine::Batch;
-use crate::{Error, Event, KeyRange, KeyValue, Result, Revision};
+use crate::{Error, KeyRange, KeyValue, Packer, Result, Revision};
 
 /// Everything a store knows.
 #[derive(Debug)]
 pub(crate) struct State {
     pub(super) index: BTreeMap<Bytes, History>,
     pub(super) log: Log,
+    pub(super) packer: Packer,
     pub(super) leases: Leases,
     pub(super) head: Revision,
     pub(super) visible: Revision,
@@ -43,6 +45,7 @@ impl State {
         Self {
             index: BTreeMap::new(),
             log: Log::starting_at(Self::EMPTY + 1),
+            packer: Packer::default(),
             leases: Leases::default(),
             head: Self::EMPTY,
             visible: Self::EMPTY,
@@ -81,11 +84,6 @@ impl State {
         self.failure.as_ref()
     }
 
-    /// Events of one visible revision, `None` when it is compacted or not there yet.
-    pub(crate) fn events(&self, revision: Revision) -> Option<&[Event]> {
-        self.log.get(revision)
-    }
-
     /// Makes everything up to `revision` visible; answers the revisions that became so.
     pub(crate) fn publish(&mut self, revision: Revision) -> std::ops::RangeInclusive<Revision> {
         let from = self.visible + 1;
@@ -112,7 +110,7 @@ impl State {
     pub(crate) fn encode_changes(&mut self, batch: &mut Batch) -> Revision {
         self.outbox.iter_mut().flat_map(|outbox| outbox.drain(..)).for_each(|change| change.encode(batch));
         for revision in self.taken + 1..=self.head {
-            let events = self.log.get(revision).unwrap_or_default();
+            let events = self.events(revision).unwrap_or_default();
             events.iter().zip(0..).for_each(|(event, sub)| encode_version(&event.kv, sub, batch));
         }
         self.taken = self.head;
@@ -124,7 +122,7 @@ impl State {
     pub(crate) fn take_changes(&mut self) -> (Revision, Vec<Change>) {
         let mut changes = self.outbox.as_mut().map(std::mem::take).unwrap_or_default();
         for revision in self.taken + 1..=self.head {
-            let events = self.log.get(revision).unwrap_or_default();
+            let events = self.events(revision).unwrap_or_default();
             changes.extend(
                 events.iter().zip(0..).map(|(event, sub)| Change::Write { sub, kv: event.kv.clone() }),
             );
@@ -156,7 +154,7 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn at(&self, key: &[u8], revision: Revision) -> Option<&KeyValue> {
+    pub(super) fn at(&self, key: &[u8], revision: Revision) -> Option<&Version> {
         self.index.get(key)?.at(revision)
     }
 
@@ -180,12 +178,13 @@ impl State {
     }
 
     /// Adds a version of a key; answers the one before it, if the key existed.
-    pub(super) fn add_version(&mut self, version: Version) -> Option<KeyValue> {
-        let (key, lease, live) = (version.kv.key.clone(), version.kv.lease, version.kv.version > 0);
-        self.bytes += version.cost();
+    pub(super) fn add_version(&mut self, kv: KeyValue, sub: u32) -> Option<KeyValue> {
+        let (key, version) = Version::new(kv, sub);
+        let (lease, live) = (version.lease, version.is_live());
+        self.bytes += version.cost(&key);
         let prev = match self.index.get_mut(&key) {
             Some(history) => {
-                let prev = history.current().cloned();
+                let prev = history.current().map(|prev| prev.kv(&key));
                 history.push(version);
                 prev
             }

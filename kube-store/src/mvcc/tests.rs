@@ -1,5 +1,7 @@
 //! Tests of the state without any driver.
 
+mod packed;
+
 use super::State;
 use crate::engine::{Batch, Engine, MemoryEngine};
 use crate::{Compare, DeleteRequest, KeyRange, Op, PutRequest, RangeRequest, TxnRequest};
@@ -33,7 +35,7 @@ fn every_revision_stays_readable_until_compacted() {
     assert!(state.sweep(usize::MAX));
     assert!(state.check_revision(3, 5).is_err());
     assert_eq!(values(&state, 4), [""; 0]);
-    assert_eq!(state.at(b"a", 5).unwrap().version, 1);
+    assert_eq!(state.at(b"a", 5).unwrap().counters().version, 1);
 }
 
 #[test]
@@ -63,7 +65,7 @@ fn inner_transactions_are_decided_before_anything_changes() {
         .and_then(PutRequest::new("b", "saw a"))
         .or_else(PutRequest::new("b", "did not see a"));
     state.apply(TxnRequest::of([PutRequest::new("a", "1").into(), Op::Txn(Box::new(inner))])).unwrap();
-    assert_eq!(state.at(b"b", 2).unwrap().value, "did not see a");
+    assert_eq!(state.at(b"b", 2).unwrap().value(), "did not see a");
     assert_eq!(state.head, 2);
 }
 

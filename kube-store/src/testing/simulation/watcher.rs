@@ -36,7 +36,7 @@ impl Watcher {
                 return Rule::WatchGap
                     .broken(format!("member {}: a watch misses revision {revision}", self.at));
             }
-            for event in events {
+            for event in events.iter() {
                 // What the first kept revision replaced is compacted, and may be gone after a restart.
                 if event.prev.is_none() && revision <= state.compacted() {
                     self.state = None;
