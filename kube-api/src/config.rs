@@ -38,8 +38,12 @@ pub struct Config {
     /// Watches without `timeoutSeconds` end after a random time between this and twice this. Default: 30 min.
     pub min_watch_timeout: Duration,
     /// Bytes of recent changes kept per kind, so that watches can start in the past; all but the last 100 go after five to ten
-    /// minutes. Default: 8 MiB.
+    /// minutes. Of events, and with `pack_objects`, a sixteenth is kept and the rest read from the store's history. Default: 8 MiB.
     pub watch_ring_bytes: usize,
+    /// Whether the watch cache compresses objects that have not changed lately. One that is like others then takes a third or less, and
+    /// about a microsecond longer to read; those that are there at the start stay whole until they change. A store in the same process
+    /// shares its bytes with the cache, so there this only saves memory together with [`kube_store::Config::pack`]. Default: no.
+    pub pack_objects: bool,
     /// Changes that may wait for one watcher before it is cut. Default: 8192.
     pub watch_queue: usize,
     /// How many bytes they may have together; more and the watcher is cut, too. Default: 64 MiB.
@@ -86,6 +90,7 @@ impl Default for Config {
             request_timeout: Duration::from_secs(60),
             min_watch_timeout: Duration::from_secs(1800),
             watch_ring_bytes: 8 * 1024 * 1024,
+            pack_objects: false,
             watch_queue: 8192,
             watch_queue_bytes: 64 * 1024 * 1024,
             max_requests_inflight: 400,

@@ -48,7 +48,7 @@ impl Told {
 
     /// The line of a watch in JSON.
     pub(crate) fn line(&self) -> Bytes {
-        self.line.get_or_init(|| self.entry.object.between(self.kind.prefix(), b"}\n")).clone()
+        self.line.get_or_init(|| self.entry.object().between(self.kind.prefix(), b"}\n")).clone()
     }
 }
 

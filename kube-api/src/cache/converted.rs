@@ -163,7 +163,7 @@ impl Shared {
                 changed = revisions.changed() => changed.map_err(Error::internal)?,
                 _ = bookmarks.tick() => {
                     is_due = true;
-                    self.state.lock().history.age(tokio::time::Instant::now());
+                    self.state.lock().age(tokio::time::Instant::now());
                     source.cache.0.request_progress();
                 }
             }
@@ -210,7 +210,7 @@ impl Shared {
     }
 
     fn entry_of(&self, entry: &Arc<Entry>, converted: Bytes) -> Result<Arc<Entry>> {
-        if converted == entry.object.stored {
+        if converted == entry.object().stored {
             return Ok(Arc::clone(entry));
         }
         Entry::new(&self.kind, entry.key.clone(), converted, entry.revision()).map(Arc::new)

@@ -14,6 +14,7 @@ use super::converted::Source;
 use super::entry::Entry;
 use super::feed::Queue;
 use super::filter::Filter;
+use super::past::AT_HAND;
 use super::state::{Sizes, Start, State};
 use super::watcher::Watcher;
 use crate::config::Config;
@@ -48,7 +49,10 @@ pub(super) struct Shared {
     pub(super) revision: watch::Sender<Revision>,
     /// Why the last attempt to go on failed, if waiting does not help.
     pub(super) trouble: watch::Sender<Option<Error>>,
+    pub(super) is_hollow: bool,
+    /// Bytes of changes that are kept here, and that may be read from the store for a watch.
     pub(super) ring_bytes: usize,
+    pub(super) replay_bytes: usize,
     queue: Queue,
     pub(super) bookmark_interval: Duration,
     waits: Spread,
@@ -72,6 +76,11 @@ impl Cache {
     /// The row that objects are read and selected by.
     pub(crate) fn kind(&self) -> &Arc<Kind> {
         &self.0.kind
+    }
+
+    /// Whether it holds no objects, so that they have to be read from the store.
+    pub(crate) fn is_hollow(&self) -> bool {
+        self.0.is_hollow
     }
 
     /// Whether both are one.
@@ -134,7 +143,7 @@ impl Cache {
 
     /// An object as the store's watch has last shown it.
     pub(crate) fn newest(&self, key: &[u8]) -> Option<Dated> {
-        self.0.state.lock().newest(key).map(|entry| entry.object.clone())
+        self.0.state.lock().newest(key).map(|entry| entry.object())
     }
 
     /// `false` if it is known that nothing lies below a prefix.
@@ -197,17 +206,21 @@ impl Shared {
         stop: CancellationToken,
         source: Option<Source>,
     ) -> Self {
+        let is_hollow = kind.strategy.lifecycle().expires && kind.strategy.converter().is_none();
+        let replays = (is_hollow || config.pack_objects) && source.is_none();
         Self {
             kind,
             stop,
             prefix,
             store,
             source,
-            state: Mutex::default(),
+            state: Mutex::new(State::new(is_hollow, config.pack_objects)),
             progress: Mutex::default(),
             revision: watch::Sender::new(0),
             trouble: watch::Sender::new(None),
-            ring_bytes: config.watch_ring_bytes,
+            is_hollow,
+            ring_bytes: config.watch_ring_bytes / if replays { AT_HAND } else { 1 },
+            replay_bytes: if replays { config.watch_ring_bytes } else { 0 },
             queue: Queue { changes: config.watch_queue, bytes: config.watch_queue_bytes },
             bookmark_interval: config.bookmark_interval,
             waits: Spread::new(WAITS, MICRO),

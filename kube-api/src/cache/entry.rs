@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kube_store::Revision;
+use kube_store::{Packed, Packer, Revision};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
@@ -19,11 +19,18 @@ use crate::pieces::Item;
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) key: Bytes,
-    pub(crate) object: Dated,
+    form: Form,
     index: Selectable,
     /// The same in other versions, as far as somebody asked for them.
     others: Mutex<Vec<(String, Arc<Self>)>>,
     pub(crate) lengths: Lengths,
+}
+
+#[derive(Debug)]
+enum Form {
+    Whole(Dated),
+    /// With its revision, and how many bytes a client reads.
+    Packed(Packed, Revision, usize),
 }
 
 impl Entry {
@@ -38,7 +45,26 @@ impl Entry {
     }
 
     fn of(key: Bytes, object: Dated, index: Selectable) -> Self {
-        Self { key, object, index, others: Mutex::default(), lengths: Lengths::default() }
+        Self::in_form(key, Form::Whole(object), index)
+    }
+
+    fn in_form(key: Bytes, form: Form, index: Selectable) -> Self {
+        Self { key, form, index, others: Mutex::default(), lengths: Lengths::default() }
+    }
+
+    /// The same in less room, if it is like another.
+    pub(super) fn packed(&self, packer: &mut Packer) -> Option<Self> {
+        let Form::Whole(object) = &self.form else { return None };
+        let form = Form::Packed(packer.pack(&self.key, &object.stored)?, object.revision, object.length());
+        Some(Self::in_form(self.key.clone(), form, self.index.clone()))
+    }
+
+    /// The object. One that is packed is unpacked for each caller.
+    pub(crate) fn object(&self) -> Dated {
+        match &self.form {
+            Form::Whole(object) => object.clone(),
+            Form::Packed(packed, revision, _) => Dated::new(packed.unpack(), *revision),
+        }
     }
 
     /// The object as `kind` serves it, which may be another version than the stored one. It is rewritten once, whoever asks.
@@ -51,7 +77,7 @@ impl Entry {
         if let Some((_, known)) = others.iter().find(|(known, _)| *known == version) {
             return Ok(Arc::clone(known));
         }
-        let object = Dated::new(rewritten(kind, &self.object.stored, self.revision())?, self.revision());
+        let object = Dated::new(rewritten(kind, &self.object().stored, self.revision())?, self.revision());
         let other = Arc::new(Self::of(self.key.clone(), object, self.index.clone()));
         others.push((version, Arc::clone(&other)));
         Ok(other)
@@ -59,21 +85,26 @@ impl Entry {
 
     /// The same object as it is deleted at a later revision.
     pub(super) fn redated(&self, revision: Revision) -> Self {
-        Self::of(self.key.clone(), Dated::new(self.object.stored.clone(), revision), self.index.clone())
+        Self::of(self.key.clone(), Dated::new(self.object().stored, revision), self.index.clone())
     }
 
-    pub(super) fn revision(&self) -> Revision {
-        self.object.revision
+    pub(crate) fn revision(&self) -> Revision {
+        match &self.form {
+            Form::Whole(Dated { revision, .. }) | Form::Packed(_, revision, _) => *revision,
+        }
     }
 
     /// A copy of the bytes that a client reads.
     pub(crate) fn bytes(&self) -> Bytes {
-        self.object.bytes()
+        self.object().bytes()
     }
 
     /// How many they are.
     pub(crate) fn length(&self) -> usize {
-        self.object.length()
+        match &self.form {
+            Form::Whole(object) => object.length(),
+            Form::Packed(.., length) => *length,
+        }
     }
 
     /// The object's labels, which nobody has to decode.
@@ -91,9 +122,9 @@ impl Entry {
         self.index.field(kind, name)
     }
 
-    /// About what this takes in memory.
+    /// About what this takes in memory while it is whole.
     pub(crate) fn size(&self) -> usize {
-        self.object.stored.len() + 320
+        self.length() + 300
     }
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryFutureExt};
 use kube_store::{
-    EventKind, KeyValue, RangeContent, RangeRequest, RangeResponse, Revision, WatchRequest, WatchResponse,
-    WatchStream,
+    Event, EventKind, KeyValue, RangeContent, RangeRequest, RangeResponse, Revision, WatchRequest,
+    WatchResponse, WatchStream,
 };
 use tokio::time::Instant;
 
@@ -64,7 +64,7 @@ impl Shared {
     }
 
     fn watching(&self) -> WatchRequest {
-        WatchRequest::prefix(self.prefix.clone()).with_progress()
+        WatchRequest { prev_kv: self.is_hollow, ..WatchRequest::prefix(self.prefix.clone()).with_progress() }
     }
 
     /// Reads from the store. One that is behind what this server has written was restored from a backup, and those writes are gone.
@@ -119,37 +119,29 @@ impl Shared {
                     Some(response) => {
                         let response = response?;
                         if response.revision > listed || response.events.is_empty() {
-                            self.take(response, &mut due);
+                            self.take(response, &mut due)?;
                         }
                     }
                     None => return Ok(()),
                 },
                 _ = bookmarks.tick() => {
                     due = true;
-                    self.state.lock().history.age(Instant::now());
+                    self.state.lock().age(Instant::now());
                     progress.request();
                 }
             }
         }
     }
 
-    fn take(&self, response: WatchResponse, due: &mut bool) {
+    fn take(&self, response: WatchResponse, due: &mut bool) -> Result<()> {
         let mut state = self.state.lock();
         for event in response.events {
             let previous = state.get(&event.kv.key).cloned();
-            let kind = match (event.kind, &previous) {
-                (EventKind::Delete, _) => ChangeKind::Deleted,
-                (EventKind::Put, None) => ChangeKind::Added,
-                (EventKind::Put, Some(_)) => ChangeKind::Modified,
+            let change = match self.is_hollow {
+                true => self.told_by(event, response.revision)?,
+                false => self.change(event, response.revision, previous),
             };
-            let entry = match (kind, &previous) {
-                (ChangeKind::Deleted, None) => None,
-                (ChangeKind::Deleted, Some(last)) => Some(last.redated(response.revision)),
-                _ => self.entry(KeyValue { mod_revision: response.revision, ..event.kv }),
-            };
-            if let Some(entry) = entry.map(Arc::new) {
-                state.apply(Change { revision: response.revision, kind, entry, previous }, self.ring_bytes);
-            }
+            change.into_iter().for_each(|change| state.apply(change, self.ring_bytes));
         }
         state.progress(response.revision);
         if std::mem::take(due) {
@@ -158,9 +150,26 @@ impl Shared {
         let revision = state.revision;
         drop(state);
         self.announce(revision);
+        Ok(())
     }
 
-    fn entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Entry> {
+    /// The change that an event is; none if it is about something that cannot be read.
+    pub(super) fn change(
+        &self,
+        event: Event,
+        revision: Revision,
+        previous: Option<Arc<Entry>>,
+    ) -> Option<Change> {
+        let put = || self.entry(KeyValue { mod_revision: revision, ..event.kv });
+        let (kind, entry) = match (event.kind, &previous) {
+            (EventKind::Delete, last) => (ChangeKind::Deleted, last.as_ref()?.redated(revision)),
+            (EventKind::Put, None) => (ChangeKind::Added, put()?),
+            (EventKind::Put, Some(_)) => (ChangeKind::Modified, put()?),
+        };
+        Some(Change { revision, kind, entry: Arc::new(entry), previous })
+    }
+
+    pub(super) fn entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Entry> {
         let entry = Entry::new(&self.kind, key.clone(), value, mod_revision);
         entry.inspect_err(|error| tracing::error!(?key, %error, "a stored object cannot be read")).ok()
     }

@@ -30,27 +30,33 @@ impl History {
         Self { forgotten: revision, ..Self::default() }
     }
 
-    pub(super) fn push(&mut self, change: Change, budget: usize) {
+    /// Adds a change, and hands on those that it pushes out.
+    pub(super) fn push(&mut self, change: Change, budget: usize, mut forgotten: impl FnMut(Change)) {
         self.bytes += change.entry.size();
         self.changes.push_back(change);
         while self.bytes > budget && self.changes.len() > 1 {
-            self.forget();
+            self.forget(&mut forgotten);
         }
     }
 
     /// Forgets what is old. The last changes of a burst lie all over the memory that it took, none of which could be given back.
-    pub(super) fn age(&mut self, now: Instant) {
+    pub(super) fn age(&mut self, now: Instant, mut forgotten: impl FnMut(Change)) {
         if let Some((since, old)) = self.mark {
             if now < since + KEPT {
                 return;
             }
             while self.changes.len() > LAST && self.changes.front().is_some_and(|first| first.revision <= old)
             {
-                self.forget();
+                self.forget(&mut forgotten);
             }
             self.changes.shrink_to(2 * self.changes.len());
         }
         self.mark = self.changes.back().map(|last| (now, last.revision));
+    }
+
+    /// The revision of the last change.
+    pub(super) fn last(&self) -> Option<Revision> {
+        self.changes.back().map(|change| change.revision)
     }
 
     /// All changes after a revision.
@@ -61,10 +67,11 @@ impl History {
         Ok(self.changes.range(self.changes.partition_point(|change| change.revision <= revision)..))
     }
 
-    fn forget(&mut self) {
+    fn forget(&mut self, forgotten: &mut impl FnMut(Change)) {
         if let Some(oldest) = self.changes.pop_front() {
             self.bytes = self.bytes.saturating_sub(oldest.entry.size());
             self.forgotten = oldest.revision;
+            forgotten(oldest);
         }
     }
 }

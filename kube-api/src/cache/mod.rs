@@ -4,6 +4,9 @@
 //! changes of the last five to ten minutes are kept within a budget in bytes, so that a watch can start in the past. Watchers who want the same share
 //! one queue ([`audience`]). A watcher that does not read is cut when its queue is full; it is never waited for.
 //!
+//! Events outnumber all else and are seldom read, so their cache is hollow: it holds no objects, and lists come from the store. That one, and one
+//! that packs its objects, keeps only the latest changes and reads the others from the store ([`past`]).
+//!
 //! Objects are kept in the version that they are stored in. Whoever wants another one has them rewritten, once for all who do; where only a
 //! converter can do that, each version has a cache of its own, which follows the first ([`converted`]).
 
@@ -19,10 +22,12 @@ mod filter;
 mod follow;
 mod history;
 mod own;
+mod past;
 mod pick;
 mod reader;
 mod selectable;
 mod state;
+mod tally;
 mod watcher;
 
 #[cfg(test)]

@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use kube_store::{KeyValue, Revision};
+use kube_store::{KeyValue, Packer, Revision};
+use tokio::time::Instant;
 
 use super::ahead::Ahead;
 use super::audience::Audience;
-use super::change::{Change, ChangeKind, Told};
+use super::change::{Change, ChangeKind};
 use super::counts::Counts;
 use super::entry::Entry;
 use super::feed::Queue;
 use super::filter::Filter;
 use super::history::History;
+use super::tally::Tally;
 use super::watcher::{Delivery, Watcher};
 use crate::dated::Dated;
 use crate::error::{Error, Result};
@@ -49,8 +51,11 @@ pub(crate) struct Sizes {
 pub(crate) struct State {
     pub(super) revision: Revision,
     objects: BTreeMap<Bytes, Arc<Entry>>,
-    /// What clients read of all objects together.
-    bytes: usize,
+    /// Whether `objects` stays empty.
+    is_hollow: bool,
+    tally: Tally,
+    /// For objects whose last change is forgotten, if they are packed.
+    packer: Option<Packer>,
     pub(super) history: History,
     audience: Audience,
     /// How many of them wanted the last change.
@@ -63,6 +68,10 @@ pub(crate) struct State {
 }
 
 impl State {
+    pub(super) fn new(is_hollow: bool, packs: bool) -> Self {
+        Self { is_hollow, packer: packs.then(Packer::default), ..Self::default() }
+    }
+
     /// Forgets everything and begins no watch any more.
     pub(super) fn end(&mut self) {
         *self = Self { revision: self.revision, has_ended: true, ..Self::default() };
@@ -80,8 +89,9 @@ impl State {
 
     /// Begins anew from a list; whoever watched is cut, since changes may have been missed.
     pub(super) fn reset(&mut self, revision: Revision, entries: impl IntoIterator<Item = Arc<Entry>>) {
-        self.objects = entries.into_iter().map(|e| (e.key.clone(), e)).collect();
-        self.bytes = self.objects.values().map(|entry| entry.length()).sum();
+        self.tally = Tally::default();
+        let kept = entries.into_iter().inspect(|entry| self.tally.add(entry)).filter(|_| !self.is_hollow);
+        self.objects = kept.map(|entry| (entry.key.clone(), entry)).collect();
         self.cut();
         self.counts.lists += 1;
         (self.revision, self.history) = (revision, History::after(revision));
@@ -102,7 +112,8 @@ impl State {
     /// Whether these versions of these objects are all that is here.
     pub(super) fn has_just(&self, objects: &[KeyValue]) -> bool {
         let here = self.objects.iter().map(|(key, entry)| (key, entry.revision()));
-        here.eq(objects.iter().map(|object| (&object.key, object.mod_revision)))
+        let there = objects.iter().map(|object| (&object.key, object.mod_revision));
+        if self.is_hollow { self.tally.fits(objects) } else { here.eq(there) }
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Arc<Entry>> {
@@ -144,7 +155,7 @@ impl State {
         if !self.is_whole() {
             return None;
         }
-        let shown = || self.objects.get(key).map(|entry| entry.object.clone());
+        let shown = || self.objects.get(key).map(|entry| entry.object());
         self.ahead.get(key).unwrap_or_else(shown)
     }
 
@@ -155,30 +166,36 @@ impl State {
         }
         let from = (Bound::Included(prefix.clone()), Bound::Unbounded);
         let range = self.objects.range::<Bytes, _>(from).take_while(|(key, _)| key.starts_with(prefix));
-        Some(range.map(|(key, e)| (key.clone(), e.object.clone())).collect())
+        Some(range.map(|(key, e)| (key.clone(), e.object())).collect())
     }
 
     pub(super) fn apply(&mut self, change: Change, budget: usize) {
-        let (before, length) = match change.kind {
-            ChangeKind::Deleted => (self.objects.remove(&change.entry.key), 0),
-            _ => {
-                let length = change.entry.length();
-                (self.objects.insert(change.entry.key.clone(), Arc::clone(&change.entry)), length)
-            }
+        let after = (change.kind != ChangeKind::Deleted).then_some(&change.entry);
+        let before = match after {
+            _ if self.is_hollow => change.previous.clone(),
+            Some(entry) => self.objects.insert(entry.key.clone(), Arc::clone(entry)),
+            None => self.objects.remove(&change.entry.key),
         };
-        self.bytes = (self.bytes + length).saturating_sub(before.map_or(0, |entry| entry.length()));
+        before.inspect(|entry| self.tally.remove(entry));
+        after.inspect(|entry| self.tally.add(entry));
         self.revision = change.revision;
         self.counts.changes += 1;
         let reach = self.audience.tell(&change);
         self.counts.cut += reach.cut as u64;
         self.crowd.store(reach.told, Ordering::Relaxed);
-        self.history.push(change, budget);
+        self.history.push(change, budget, packing(&mut self.objects, &mut self.packer));
+    }
+
+    /// Forgets the changes that are old.
+    pub(super) fn age(&mut self, now: Instant) {
+        self.history.age(now, packing(&mut self.objects, &mut self.packer));
     }
 
     /// How much there is.
     pub(super) fn sizes(&self) -> Sizes {
-        let (objects, watchers) = (self.objects.len(), self.audience.watchers());
-        let (bytes, history, revision, counts) = (self.bytes, self.history.bytes, self.revision, self.counts);
+        let (objects, watchers) = (self.tally.objects, self.audience.watchers());
+        let (bytes, history, revision, counts) =
+            (self.tally.bytes, self.history.bytes, self.revision, self.counts);
         Sizes { objects, bytes, history, watchers, revision, counts }
     }
 
@@ -227,9 +244,7 @@ impl State {
         self.goes_on()?;
         let (initial, after) = match start {
             Start::Current => {
-                let (entries, _) = self.list(&filter, 0);
-                let added = entries.into_iter().map(|entry| Arc::new(Told::new(ChangeKind::Added, entry)));
-                (added.map(Delivery::Change).collect(), self.revision)
+                (self.list(&filter, 0).0.into_iter().map(Delivery::added).collect(), self.revision)
             }
             Start::Now => (VecDeque::new(), self.revision),
             Start::After(revision) => {
@@ -241,5 +256,17 @@ impl State {
         self.counts.initial += initial.len() as u64;
         let source = self.audience.source(filter, bookmarks, queue);
         Ok(Watcher::new([self.revision, after], initial, source, Arc::clone(&self.crowd)))
+    }
+}
+
+/// Packs the object of a change that is forgotten, unless it has changed again.
+fn packing(objects: &mut BTreeMap<Bytes, Arc<Entry>>, packer: &mut Option<Packer>) -> impl FnMut(Change) {
+    move |Change { entry, .. }| {
+        if let Some(packer) = packer
+            && let Some(kept) = objects.get_mut(&entry.key).filter(|kept| Arc::ptr_eq(kept, &entry))
+            && let Some(packed) = entry.packed(packer)
+        {
+            *kept = Arc::new(packed);
+        }
     }
 }

@@ -154,7 +154,7 @@ fn old_changes_are_forgotten_but_for_the_last_ones() {
     let ((mut state, []), begun) = (watched([]), tokio::time::Instant::now());
     let mut kept = |revisions: std::ops::Range<i64>, minutes: u64| {
         revisions.for_each(|revision| place(&mut state, "a", revision));
-        state.history.age(begun + Duration::from_mins(minutes));
+        state.age(begun + Duration::from_mins(minutes));
         (1..)
             .find_map(|revision| Some((revision, state.history.since(revision).ok()?.count())))
             .expect("some")

@@ -12,7 +12,8 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::sleep;
 
-use super::change::Told;
+use super::change::{ChangeKind, Told};
+use super::entry::Entry;
 use super::feed::{Feed, Place};
 
 /// About what it takes to send something to one watcher.
@@ -30,6 +31,11 @@ pub(crate) enum Delivery {
 }
 
 impl Delivery {
+    /// An object that is there when a watch begins.
+    pub(crate) fn added(entry: Arc<Entry>) -> Self {
+        Self::Change(Arc::new(Told::new(ChangeKind::Added, entry)))
+    }
+
     pub(super) fn revision(&self) -> Revision {
         match self {
             Self::Change(told) => told.entry.revision(),
@@ -75,6 +81,11 @@ impl Watcher {
     ) -> Self {
         let place = Some(source.feed.lock().join());
         Self { revision, initial, after, source, place, taken: VecDeque::new(), crowd }
+    }
+
+    /// Puts these in the place of the initial deliveries.
+    pub(crate) fn begin_with(&mut self, initial: VecDeque<Delivery>) {
+        self.initial = initial;
     }
 
     /// The next of the initial deliveries.

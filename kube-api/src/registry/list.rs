@@ -64,8 +64,8 @@ impl Registry {
         Ok(Filter { kind: Arc::clone(cache.kind()), prefix, labels: options.labels.clone(), fields })
     }
 
-    /// One page. The newest state and whatever the cache has come from the cache, a given revision and further pages from
-    /// the store's history.
+    /// One page. The newest state and whatever the cache has come from the cache, a given revision, further pages and events from
+    /// the store.
     pub(crate) async fn list(&self, subject: &Subject, options: &ListOptions) -> Result<Page> {
         let filter = self.filter(subject, options)?;
         let cache = self.shown(&subject.kind)?;
@@ -80,13 +80,17 @@ impl Registry {
         }
         cache.wait_ready().await?;
         match options.version {
-            VersionMatch::Latest => cache.wait_fresh().await?,
-            VersionMatch::Any => {}
+            VersionMatch::Latest if !cache.is_hollow() => cache.wait_fresh().await?,
+            VersionMatch::Latest | VersionMatch::Any => {}
             VersionMatch::NotOlderThan(revision) => cache.wait_for(revision).await?,
             VersionMatch::Exact(revision) => {
                 let page = self.list_at(&filter, revision, None, options.limit).await?;
                 return Ok(page.served(&subject.kind));
             }
+        }
+        if cache.is_hollow() {
+            let page = self.list_at(&filter, self.store.revision().await?, None, options.limit).await?;
+            return Ok(page.served(&subject.kind));
         }
         let (revision, entries, rest) = cache.list(&filter, options.limit);
         cache.goes_on()?;
@@ -100,7 +104,7 @@ impl Registry {
         Ok(Continue { revision: 0, ..token }.encode(&prefix))
     }
 
-    async fn list_at(
+    pub(super) async fn list_at(
         &self,
         filter: &Filter,
         revision: Revision,
@@ -183,7 +187,7 @@ impl Page {
     pub(crate) fn body(&self, kind: &Kind) -> Body {
         let fields = self.fields(kind);
         let bytes = self.entries.iter().map(|entry| entry.length()).sum();
-        let items = self.entries.clone().into_iter().map(|entry| entry.object.clone());
+        let items = self.entries.clone().into_iter().map(|entry| entry.object());
         let mut list = List::new(&fields, "items", items);
         let size = list.size(self.entries.len(), bytes);
         list.reserve(size);

@@ -9,7 +9,7 @@ use futures::Stream;
 use tokio::time::Sleep;
 
 use super::{Registry, Subject};
-use crate::cache::{Delivery, Start, Told, Watcher};
+use crate::cache::{Cache, Delivery, Filter, Start, Told, Watcher};
 use crate::encode::Frames;
 use crate::error::{Error, Result};
 use crate::kinds::Kind;
@@ -67,7 +67,7 @@ impl Registry {
                 Start::After(revision)
             }
         };
-        let watcher = cache.watch(filter, start, options.bookmarks);
+        let watcher = self.watcher(&cache, filter, start, options.bookmarks).await;
         let format = presenter.format();
         let session = watcher.map(|watcher| Session {
             kind: Arc::clone(&subject.kind),
@@ -89,6 +89,22 @@ impl Registry {
             }
             Err(error) => return Err(error),
         })
+    }
+
+    /// Begins a watch, with the help of the store where the cache lacks what it begins with.
+    async fn watcher(&self, cache: &Cache, filter: Filter, start: Start, bookmarks: bool) -> Result<Watcher> {
+        match start {
+            Start::After(revision) => cache.watch_after(filter, revision, bookmarks).await,
+            Start::Current if cache.is_hollow() => {
+                // The store may have forgotten the revision of a cache that had nothing to do.
+                cache.wait_fresh().await?;
+                let mut watcher = cache.watch(filter.clone(), Start::Now, bookmarks)?;
+                let entries = self.list_at(&filter, watcher.revision, None, 0).await?.entries;
+                watcher.begin_with(entries.into_iter().map(Delivery::added).collect());
+                Ok(watcher)
+            }
+            _ => cache.watch(filter, start, bookmarks),
+        }
     }
 
     fn watch_timeout(&self, options: &ListOptions) -> Duration {

@@ -62,7 +62,7 @@ impl Registry {
         let entry = |KeyValue { key, value, mod_revision, .. }| {
             let known = cache.as_ref().and_then(|cache| cache.entry(&key));
             let known =
-                known.filter(|known| known.object.revision == mod_revision && known.object.stored == value);
+                known.filter(|known| known.revision() == mod_revision && known.object().stored == value);
             let new = || Entry::new(kind, key.clone(), value, mod_revision).ok().map(Arc::new);
             let entry = known.or_else(new);
             (key, entry)

@@ -69,13 +69,13 @@ impl Objects {
             Step::All(entries) => {
                 let mut before = std::mem::take(objects);
                 let same = |entry: &Arc<Entry>| {
-                    let known = before.remove(&entry.key).filter(|known| known.text == entry.object);
-                    (entry.key.clone(), known.unwrap_or_else(|| Object::new(entry.object.clone())))
+                    let known = before.remove(&entry.key).filter(|known| known.text == entry.object());
+                    (entry.key.clone(), known.unwrap_or_else(|| Object::new(entry.object())))
                 };
                 *objects = entries.iter().map(same).collect();
             }
             Step::Put(entry) => {
-                objects.insert(entry.key.clone(), Object::new(entry.object.clone()));
+                objects.insert(entry.key.clone(), Object::new(entry.object()));
             }
             Step::Gone(key) => {
                 objects.remove(&key);

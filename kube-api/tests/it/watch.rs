@@ -207,3 +207,30 @@ async fn tables_are_watched_too() {
     assert_eq!(event["object"]["kind"], "Table");
     assert_eq!(event["object"]["rows"][0]["cells"][0], "a");
 }
+
+#[tokio::test]
+async fn events_are_listed_and_watched_like_all_else_though_no_cache_holds_them() {
+    const EVENTS: &str = "/api/v1/namespaces/default/events";
+    let admin = admin().await;
+    let before = admin.get(EVENTS).await.ok()["metadata"]["resourceVersion"].as_str().unwrap().to_owned();
+    // More than the cache keeps of their changes.
+    for name in ["a", "b", "c"] {
+        let about = json!({"kind": "Pod", "namespace": "default", "name": name});
+        let one =
+            json!({"metadata": {"name": name}, "involvedObject": about, "message": "m".repeat(200 << 10)});
+        admin.post(EVENTS, one).await.ok();
+    }
+    admin.delete(&format!("{EVENTS}/a")).await.ok();
+    let page = admin.get(&format!("{EVENTS}?limit=1&resourceVersion=0")).await.ok();
+    assert_eq!(
+        (&page["items"][0]["metadata"]["name"], &page["metadata"]["remainingItemCount"]),
+        (&json!("b"), &json!(1))
+    );
+    let mut past = Lines::of(&admin, EVENTS, &format!("resourceVersion={before}")).await;
+    let mut now = Lines::of(&admin, EVENTS, "fieldSelector=involvedObject.name%3Dc").await;
+    admin.delete(&format!("{EVENTS}/c")).await.ok();
+    for (kind, name) in [("ADDED", "a"), ("ADDED", "b"), ("ADDED", "c"), ("DELETED", "a"), ("DELETED", "c")] {
+        assert_eq!(past.event().await, event(kind, name));
+    }
+    assert_eq!([now.event().await, now.event().await], [event("ADDED", "c"), event("DELETED", "c")]);
+}

@@ -64,7 +64,7 @@ impl Relations {
 
     fn take(&self, plural: &str, prefix: &Bytes, step: Step) {
         let put = |entry: &Entry| {
-            let fact = fact(plural, &entry.object.stored).unwrap_or_else(|error| {
+            let fact = fact(plural, &entry.object().stored).unwrap_or_else(|error| {
                 tracing::error!(key = ?entry.key, %error, "a stored object cannot be read and gives no node anything");
                 None
             });
@@ -90,7 +90,7 @@ impl Relations {
 
     /// Whether an object means what it meant when it was last looked at.
     fn is_same(&self, entry: &Entry) -> bool {
-        let Some(outline) = outline(&entry.object.stored, &self.state) else { return false };
+        let Some(outline) = outline(&entry.object().stored, &self.state) else { return false };
         self.outlines.lock().insert(entry.key.clone(), outline) == Some(outline)
     }
 
