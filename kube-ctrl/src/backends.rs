@@ -1,9 +1,10 @@
 //! Which pods stand behind a service, and at which ports.
 
-use crate::pods;
-use crate::runner::{Change, Informer, Key};
-use k8s_openapi::api::core::v1::{Pod, Service, ServicePort};
+use crate::pods::{self, Pod};
+use crate::runner::{Change, Informer, Key, Kind};
+use k8s_openapi::api::core::v1::{Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::api::ObjectMeta;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -17,8 +18,8 @@ pub(crate) fn selector(service: &Service) -> Option<&BTreeMap<String, String>> {
     spec.selector.as_ref().filter(|selector| !external && !selector.is_empty())
 }
 
-fn selects(service: &Service, pod: &Pod) -> bool {
-    let labels = pod.metadata.labels.as_ref();
+fn selects(service: &Service, pod: &ObjectMeta) -> bool {
+    let labels = pod.labels.as_ref();
     selector(service).is_some_and(|selector| {
         selector.iter().all(|(name, value)| labels.and_then(|labels| labels.get(name)) == Some(value))
     })
@@ -38,7 +39,9 @@ pub(crate) fn publishes_not_ready(service: &Service) -> bool {
 /// The pods a service selects that run or will run, in order of their names.
 pub(crate) fn pods_of(informer: &Informer<Pod>, service: &Service) -> Vec<std::sync::Arc<Pod>> {
     let mut found = informer.in_namespace(service.metadata.namespace.as_deref().unwrap_or_default());
-    found.retain(|pod| selects(service, pod) && !pods::is_terminal(pod) && !addresses(pod).is_empty());
+    found.retain(|pod| {
+        selects(service, &pod.metadata) && !pods::is_terminal(pod) && !addresses(pod).is_empty()
+    });
     found
 }
 
@@ -91,11 +94,16 @@ pub(crate) fn services_of(services: &Informer<Service>, change: &Change<Pod>) ->
     {
         return Vec::new();
     }
-    let Some(namespace) = change.latest().and_then(|pod| pod.metadata.namespace.as_deref()) else {
+    selecting(services, change)
+}
+
+/// The services that select a pod as it was or as it is.
+pub(crate) fn selecting<K: Kind>(services: &Informer<Service>, change: &Change<K>) -> Vec<Key> {
+    let Some(namespace) = change.latest().and_then(|pod| pod.meta().namespace.as_deref()) else {
         return Vec::new();
     };
     let all = services.in_namespace(namespace);
-    let concerned = all.iter().filter(|service| change.versions().any(|pod| selects(service, pod)));
+    let concerned = all.iter().filter(|service| change.versions().any(|pod| selects(service, pod.meta())));
     concerned.map(|service| Key::of(service.as_ref())).collect()
 }
 

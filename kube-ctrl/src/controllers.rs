@@ -45,7 +45,7 @@ pub(crate) const ROWS: &[Row] = &[
     }),
     row("disruption-controller", |s| s.add(disruption::DisruptionController::new)),
     row("endpointslice-controller", |s| s.add_with(endpointslice::EndpointSliceController::configured)),
-    row("endpoints-controller", |s| s.add(endpoints::EndpointsController::new)),
+    row("endpoints-controller", |s| s.add(endpoints::Keeper::new)),
     row("node-ipam-controller", |s| {
         let (pools, metrics) = (nodeipam::Pool::all(&s.config)?, s.metrics.clone());
         s.add_with(|informers, config| nodeipam::NodeIpamController::over(informers, pools, config, metrics))

@@ -37,8 +37,9 @@
 //! Not here are upstream's controllers for the `StorageVersion`s of API servers, taints of devices, warnings about SELinux, trust
 //! bundles and certificates of pods.
 //!
-//! All controllers share one cache for each kind, the garbage collector too. A pod takes less than 10 KB there, all its
-//! indexes included: the growth of a process that gets 20,000 ordinary ones, as `tests/memory.rs` measures it.
+//! All controllers share one cache for each kind, the garbage collector too. A pod takes less than 6 KB there, all its
+//! indexes included: the growth of a process that gets 20,000 ordinary ones, as `tests/memory.rs` measures it. That is the part
+//! of it that they read; controllers of a program's own that ask for pods share a second cache and watch, with whole ones.
 //! After a start each controller begins as soon as its own kinds have been listed. Of Deployments only those that
 //! recreate wait for pods.
 //!

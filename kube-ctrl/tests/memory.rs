@@ -117,8 +117,8 @@ async fn cost(whole: bool) -> usize {
 }
 
 #[tokio::test]
-async fn a_pod_costs_less_than_ten_kilobytes() {
+async fn a_pod_costs_less_than_six_kilobytes() {
     // What has been given back is used again, so that the lean one has to come first.
     let (lean, whole) = (cost(false).await, cost(true).await);
-    assert!(lean < 10_240, "{lean} bytes for a pod, {whole} more for a whole one");
+    assert!(lean < 6_000, "{lean} bytes for a pod, {whole} more for a whole one");
 }

@@ -2,8 +2,9 @@
 
 use super::{AttachDetachController, plan};
 use crate::metrics::Tally;
-use crate::{pods, storage};
-use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
+use crate::pods::{self, Pod};
+use crate::storage;
+use k8s_openapi::api::core::v1::PersistentVolume;
 use std::collections::BTreeMap;
 
 const IN_USE: &str = "storage_count_attachable_volumes_in_use";

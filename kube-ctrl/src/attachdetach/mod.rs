@@ -11,12 +11,13 @@ mod plan;
 mod tests;
 
 use crate::metrics::Tally;
+use crate::pods::Pod;
 use crate::pods::{self, BY_NODE};
 use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
 use crate::storage::{self, BY_CLAIM, annotation};
 use crate::{Clock, Config, Result};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

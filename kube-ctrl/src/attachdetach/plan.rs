@@ -1,10 +1,11 @@
 //! What to attach to a node, and what to detach.
 
 use super::{Present, View, Wanted};
+use crate::nodelifecycle;
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, Note, Patch, Plan, Target};
-use crate::{nodelifecycle, pods};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{AttachedVolume, PersistentVolume, Pod};
+use k8s_openapi::api::core::v1::{AttachedVolume, PersistentVolume};
 use k8s_openapi::api::storage::v1::{VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec};
 use kube::api::ObjectMeta;
 use ring::digest::{SHA256, digest};

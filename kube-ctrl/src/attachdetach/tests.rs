@@ -1,8 +1,9 @@
 use super::plan::{self, name, plan};
 use super::{Present, View, Wanted};
+use crate::pods::Pod;
 use crate::runner::{Action, Plan};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

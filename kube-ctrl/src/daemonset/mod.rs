@@ -12,12 +12,13 @@ mod status;
 mod tests;
 
 use crate::claim::{self, BY_CONTROLLER, Claim};
+use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::statefulset::owners_of_revision;
-use crate::{Result, pods, revisions};
+use crate::{Result, revisions};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;

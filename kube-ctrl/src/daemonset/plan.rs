@@ -2,13 +2,14 @@
 
 use super::node::{Fit, Place};
 use super::{View, pod};
+use crate::claim;
+use crate::pods::{self, Pod};
 use crate::replicaset::{announce, delete};
 use crate::revisions::{self, Revisions, VERSION};
 use crate::runner::{Action, Note, Patch, Plan, Target};
-use crate::{claim, pods};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::DaemonSetSpec;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,10 +1,11 @@
 //! A set's pods: for which node each is, and what a new one is like.
 
+use crate::pods::Pod;
 use crate::replicaset::pod_from_template;
 use crate::revisions::VERSION;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{
-    NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSpec, Toleration,
+    self as core, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Toleration,
 };
 
 /// What nodes in trouble are tainted with, and the effect.
@@ -54,7 +55,7 @@ fn only(node: &str) -> NodeSelector {
 }
 
 /// A pod of the set for a node.
-pub(super) fn make(set: &DaemonSet, version: &str, node: &str) -> Pod {
+pub(super) fn make(set: &DaemonSet, version: &str, node: &str) -> core::Pod {
     let mut pod = pod_from_template(set, set.spec.as_ref().map(|spec| &spec.template));
     let labels = pod.metadata.labels.get_or_insert_default();
     labels.insert(VERSION.into(), version.into());

@@ -2,10 +2,9 @@
 
 use super::node::Place;
 use super::plan::{Moves, Steps};
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::portion::portion;
 use k8s_openapi::api::apps::v1::RollingUpdateDaemonSet;
-use k8s_openapi::api::core::v1::Pod;
 use std::sync::Arc;
 
 /// What a node has: a pod of the newest version, and one of an older.

@@ -1,10 +1,11 @@
 use super::node::{Fit, Place};
 use super::{View, plan, pod, status};
 use crate::claim::Claim;
+use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -79,7 +80,9 @@ fn moves(actions: &[Action]) -> Vec<String> {
     actions
         .iter()
         .flat_map(|action| match action {
-            Action::Create(Object::Pod(made), _) => vec![format!("+{}", pod::node(made).unwrap())],
+            Action::Create(Object::Pod(made), _) => {
+                vec![format!("+{}", pod::node(&serde_json::from_value(json!(made)).unwrap()).unwrap())]
+            }
             Action::Delete(delete) => vec![format!("-{}", delete.target.key.name)],
             Action::Together(actions) | Action::SlowStart(actions) => moves(actions),
             _ => Vec::new(),

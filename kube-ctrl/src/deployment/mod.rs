@@ -14,11 +14,11 @@ mod template;
 mod tests;
 
 use crate::claim::{self, BY_CONTROLLER, Claim};
+use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring, controller_of};
-use crate::{Error, Result, pods};
+use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
-use k8s_openapi::api::core::v1::Pod;
 use std::sync::Arc;
 
 pub(crate) use template::{hash as template_hash, is_same};

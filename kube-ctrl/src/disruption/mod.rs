@@ -9,9 +9,9 @@ mod stale;
 mod tests;
 
 use crate::Result;
+use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use std::sync::Arc;
 
@@ -25,8 +25,10 @@ pub struct DisruptionController {
 
 /// What a plan looks at.
 #[derive(Debug)]
-#[non_exhaustive]
-pub enum View {
+pub struct View(Seen);
+
+#[derive(Debug)]
+enum Seen {
     /// A budget with its pods, and how many pods their owners want: the sum, or why nobody can tell.
     Budget(Arc<PodDisruptionBudget>, Vec<Arc<Pod>>, Result<scale::Scale, String>),
     /// A pod that has been marked.
@@ -76,7 +78,7 @@ impl Reconcile for DisruptionController {
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         if let Some(name) = key.name.strip_prefix(POD) {
-            return Ok(self.pods.get(&Key::new(&key.namespace, name)).map(View::Pod));
+            return Ok(self.pods.get(&Key::new(&key.namespace, name)).map(Seen::Pod).map(View));
         }
         let Some(budget) = self.budgets.get(key) else { return Ok(None) };
         let mut pods = self.pods.in_namespace(&key.namespace);
@@ -86,13 +88,13 @@ impl Reconcile for DisruptionController {
         } else {
             Ok(scale::Scale::default())
         };
-        Ok(Some(View::Budget(budget, pods, scale)))
+        Ok(Some(View(Seen::Budget(budget, pods, scale))))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {
-        match view {
-            View::Budget(budget, pods, scale) => plan::plan(budget, pods, scale, now),
-            View::Pod(pod) => stale::plan(pod, now),
+        match &view.0 {
+            Seen::Budget(budget, pods, scale) => plan::plan(budget, pods, scale, now),
+            Seen::Pod(pod) => stale::plan(pod, now),
         }
     }
 }

@@ -1,11 +1,10 @@
 //! What the status of a budget says.
 
 use super::scale::Scale;
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::portion::portion;
 use crate::runner::{Action, Note, Plan};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;

@@ -1,21 +1,21 @@
 //! How many pods the owners of some pods want.
 
+use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Kind, controller_of};
 use crate::scales::{NoScale, Scales};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
-use k8s_openapi::api::core::v1::{Pod, ReplicationController};
+use k8s_openapi::api::core::v1::ReplicationController;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What owners want.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Scale {
+pub(super) struct Scale {
     /// The pods that they want together.
-    pub pods: i32,
+    pub(super) pods: i32,
     /// Whether some pods have no owner that could say so.
-    pub unmanaged: bool,
+    pub(super) unmanaged: bool,
 }
 
 /// Where owners are looked up.

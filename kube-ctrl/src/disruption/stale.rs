@@ -1,9 +1,9 @@
 //! Marks of pods that were to be taken away, and still are there.
 
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::runner::Plan;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::core::v1::PodCondition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 /// How long a pod may be marked before nobody believes it any more.

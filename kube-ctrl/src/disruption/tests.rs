@@ -1,8 +1,8 @@
 use super::scale::Scale;
 use super::{plan, selects, stale};
+use crate::pods::Pod;
 use crate::runner::Action;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -103,7 +103,7 @@ fn a_mark_that_nothing_comes_of_is_taken_back() {
     let check = |since: &str, changes: usize, again: Option<u64>| {
         let mut pod = pod("a", true).as_ref().clone();
         let mark = json!({"type": "DisruptionTarget", "status": "True", "lastTransitionTime": since});
-        pod.status.as_mut().unwrap().conditions.as_mut().unwrap().push(serde_json::from_value(mark).unwrap());
+        pod.status.as_mut().unwrap().conditions = serde_json::from_value(json!([mark])).unwrap();
         let plan = stale::plan(&pod, now());
         assert_eq!((plan.actions.len(), plan.requeue), (changes, again.map(Duration::from_secs)), "{since}");
     };

@@ -3,16 +3,20 @@
 mod plan;
 #[cfg(test)]
 mod tests;
+mod whole;
 
+pub use whole::{EndpointsController, View};
+
+use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::{Result, backends};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Endpoints, Pod, Service};
+use k8s_openapi::api::core::v1::{Endpoints, Service};
 use std::sync::Arc;
 
 /// The controller `endpoint-controller`.
 #[derive(Debug)]
-pub struct EndpointsController {
+pub(crate) struct Keeper {
     services: Informer<Service>,
     pods: Informer<Pod>,
     endpoints: Informer<Endpoints>,
@@ -20,22 +24,22 @@ pub struct EndpointsController {
 
 /// A service, or the endpoints left of one.
 #[derive(Debug)]
-pub enum View {
+pub(crate) enum Seen {
     /// The service is gone.
     Left(Arc<Endpoints>),
     /// The service, its pods and its endpoints.
     Service(Arc<Service>, Vec<Arc<Pod>>, Option<Arc<Endpoints>>),
 }
 
-impl EndpointsController {
+impl Keeper {
     /// A controller over shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { services: informers.get(), pods: informers.get(), endpoints: informers.get() }
     }
 }
 
-impl Reconcile for EndpointsController {
-    type View = View;
+impl Reconcile for Keeper {
+    type View = Seen;
 
     fn name(&self) -> &'static str {
         "endpoint-controller"
@@ -54,17 +58,17 @@ impl Reconcile for EndpointsController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<Seen>> {
         let endpoints = self.endpoints.get(key);
-        let Some(service) = self.services.get(key) else { return Ok(endpoints.map(View::Left)) };
+        let Some(service) = self.services.get(key) else { return Ok(endpoints.map(Seen::Left)) };
         if backends::selector(&service).is_none() {
             return Ok(None);
         }
         let pods = backends::pods_of(&self.pods, &service);
-        Ok(Some(View::Service(service, pods, endpoints)))
+        Ok(Some(Seen::Service(service, pods, endpoints)))
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &Seen, _: Timestamp) -> Plan {
         plan::plan(view)
     }
 }

@@ -1,10 +1,11 @@
 //! The Endpoints object a service should have.
 
-use super::View;
+use super::Seen;
+use crate::backends;
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Announce, Delete, Key, Plan, Target, reference};
-use crate::{backends, pods};
 use k8s_openapi::api::core::v1::{
-    EndpointAddress, EndpointPort, EndpointSubset, Endpoints, ObjectReference, Pod, Service,
+    EndpointAddress, EndpointPort, EndpointSubset, Endpoints, ObjectReference, Service,
 };
 use kube::api::ObjectMeta;
 use std::collections::BTreeMap;
@@ -17,12 +18,12 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 /// The most addresses one object may have.
 const CAPACITY: usize = 1000;
 
-pub(super) fn plan(view: &View) -> Plan {
+pub(super) fn plan(view: &Seen) -> Plan {
     let (service, pods, known) = match view {
-        View::Left(endpoints) => {
+        Seen::Left(endpoints) => {
             return Plan::of(vec![Action::from(Delete::of(Target::of(endpoints.as_ref())))]);
         }
-        View::Service(service, pods, known) => (service, pods, known),
+        Seen::Service(service, pods, known) => (service, pods, known),
     };
     let mut subsets = subsets(service, pods);
     let truncated = truncate(&mut subsets);

@@ -1,7 +1,8 @@
-use super::View;
+use super::Seen;
 use super::plan::plan;
+use crate::pods::Pod;
 use crate::runner::{Action, Object};
-use k8s_openapi::api::core::v1::{Endpoints, Pod, Service};
+use k8s_openapi::api::core::v1::{Endpoints, Service};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ fn pod(name: &str, ip: &str, ready: bool) -> Arc<Pod> {
     Arc::new(serde_json::from_value(pod).unwrap())
 }
 
-fn written(view: &View) -> Option<Endpoints> {
+fn written(view: &Seen) -> Option<Endpoints> {
     let Action::Announced(write, _) = plan(view).actions.into_iter().next()? else { panic!("{view:?}") };
     match *write {
         Action::Create(Object::Endpoints(endpoints), _) | Action::Update(Object::Endpoints(endpoints)) => {
@@ -39,7 +40,7 @@ fn addresses_are_sorted_by_readiness_and_number() {
         "ports": [{"name": "a", "port": 80, "targetPort": 8080}, {"name": "b", "port": 81}],
     }));
     let pods = vec![pod("x", "10.0.0.10", true), pod("y", "10.0.0.9", true), pod("z", "10.0.0.1", false)];
-    let endpoints = written(&View::Service(service.clone(), pods.clone(), None)).unwrap();
+    let endpoints = written(&Seen::Service(service.clone(), pods.clone(), None)).unwrap();
     let subsets = endpoints.subsets.clone().unwrap();
     assert_eq!(subsets.len(), 1);
     let ips = |addresses: &Option<Vec<k8s_openapi::api::core::v1::EndpointAddress>>| {
@@ -49,13 +50,13 @@ fn addresses_are_sorted_by_readiness_and_number() {
     assert_eq!(ips(&subsets[0].not_ready_addresses), ["10.0.0.1"]);
     let ports: Vec<i32> = subsets[0].ports.iter().flatten().map(|port| port.port).collect();
     assert_eq!(ports, [8080, 81]);
-    assert_eq!(written(&View::Service(service, pods, Some(Arc::new(endpoints)))), None, "nothing to do");
+    assert_eq!(written(&Seen::Service(service, pods, Some(Arc::new(endpoints)))), None, "nothing to do");
 }
 
 #[test]
 fn a_headless_service_needs_no_ports() {
     let service = service(json!({"selector": {"app": "web"}, "clusterIP": "None"}));
-    let endpoints = written(&View::Service(service, vec![pod("x", "10.0.0.10", true)], None)).unwrap();
+    let endpoints = written(&Seen::Service(service, vec![pod("x", "10.0.0.10", true)], None)).unwrap();
     assert_eq!(endpoints.subsets.unwrap()[0].ports, None);
     assert_eq!(endpoints.metadata.labels.unwrap()["service.kubernetes.io/headless"], "");
 }

@@ -7,10 +7,11 @@ mod tests;
 
 use crate::metrics::Tally;
 use crate::nodelifecycle::ZONE;
+use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
 use crate::{Config, Result, backends};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Node, Pod, Service};
+use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use std::collections::BTreeMap;
 use std::sync::Arc;

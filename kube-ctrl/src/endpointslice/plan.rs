@@ -1,9 +1,10 @@
 //! The fewest writes that make a service's slices right.
 
 use super::{MANAGED_BY, SERVICE_NAME, View, hints};
+use crate::backends;
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Announce, Delete, Object, Plan, Target, controller_reference, reference};
-use crate::{backends, pods};
-use k8s_openapi::api::core::v1::{ObjectReference, Pod, Service};
+use k8s_openapi::api::core::v1::{ObjectReference, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use kube::api::ObjectMeta;
 use std::collections::BTreeMap;

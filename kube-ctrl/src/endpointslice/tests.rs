@@ -1,7 +1,8 @@
 use super::View;
 use super::plan::plan;
+use crate::pods::Pod;
 use crate::runner::{Action, Object};
-use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -203,7 +204,7 @@ fn each_zone_gets_its_part_of_the_endpoints() {
 fn each_family_has_slices_of_its_own_up_to_their_capacity() {
     let mut pods: Vec<_> = (1..=3).map(|number| pod(number, 80, true, false)).collect();
     let addresses = Arc::make_mut(&mut pods[0]).status.as_mut().unwrap().pod_ips.as_mut().unwrap();
-    addresses.push(serde_json::from_value(json!({"ip": "fd00::1"})).unwrap());
+    *addresses = serde_json::from_value(json!([addresses[0], {"ip": "fd00::1"}])).unwrap();
     let both =
         View { capacity: 2, ..view(service(json!({"ipFamilies": ["IPv6", "IPv4"]})), pods.clone(), vec![]) };
     let slices = created(&writes(&both));

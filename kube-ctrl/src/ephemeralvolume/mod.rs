@@ -5,13 +5,14 @@ mod tests;
 
 use crate::Result;
 use crate::metrics::Tally;
+use crate::pods::Pod;
 use crate::runner::{
     Action, Announce, Informer, Informers, Key, Look, Note, Plan, Reconcile, Severity, Wiring, controller_of,
     controller_reference, reference,
 };
 use crate::storage::{self, BY_CLAIM};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Volume};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Volume};
 use kube::api::ObjectMeta;
 use std::sync::Arc;
 

@@ -20,12 +20,12 @@ mod tests;
 pub use config::AutoscalingConfig;
 
 use crate::metrics::Tally;
+use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
 use crate::scales::{NoScale, Scales};
 use crate::{Clock, Config, Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
-use k8s_openapi::api::core::v1::Pod;
 use kube::api::ApiResource;
 use kube::core::{Selector, SelectorExt};
 use limits::Memory;

@@ -4,13 +4,13 @@ use super::metrics::Reading;
 use super::quantity::{milli, of_milli};
 use super::replicas::{self, Goal, Tolerance, Usage};
 use super::{AutoscalingConfig, Target};
+use crate::pods::Pod;
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
     ContainerResourceMetricStatus, ExternalMetricStatus, HPAScalingRules, HorizontalPodAutoscalerSpec,
     MetricSpec, MetricStatus, MetricTarget, MetricValueStatus, ObjectMetricStatus, PodsMetricStatus,
     ResourceMetricStatus,
 };
-use k8s_openapi::api::core::v1::Pod;
 use std::sync::Arc;
 
 /// What a metric asks for.

@@ -3,9 +3,8 @@
 use super::AutoscalingConfig;
 use super::metrics::Sample;
 use super::quantity::milli;
-use crate::pods;
+use crate::pods::{self, Container, Pod};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Container, Pod};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,10 +4,9 @@ use super::indexes::Indexes;
 use super::policy::{Meaning, meaning};
 use super::verdict::Verdict;
 use super::{View, is_tracked};
-use crate::pods;
+use crate::pods::{self, Pod};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::{Job, JobSpec, JobStatus};
-use k8s_openapi::api::core::v1::Pod;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! How many pods a job needs now, and which can go.
 
 use super::facts::{Facts, ended_at, tries_before};
+use crate::pods::Pod;
 use crate::replicaset::least_wanted;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::Pod;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 

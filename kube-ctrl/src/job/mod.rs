@@ -19,10 +19,10 @@ mod verdict;
 use crate::Result;
 use crate::claim::{self, BY_CONTROLLER, Claim};
 use crate::metrics::Tally;
+use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Look, Plan, Reconcile, Wiring, controller_of};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,11 +3,10 @@
 use super::facts::Facts;
 use super::manage::Moves;
 use super::{TRACKING, View, is_tracked};
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::replicaset::{announce, delete};
 use crate::runner::{Action, Note, Patch, Plan, Target};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 use std::sync::Arc;
 

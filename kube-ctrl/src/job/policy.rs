@@ -1,10 +1,11 @@
 //! What a failed pod means to its job, and which successes are enough.
 
 use super::indexes::Indexes;
+use crate::pods::Pod;
 use k8s_openapi::api::batch::v1::{
     JobSpec, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyRule, SuccessPolicyRule,
 };
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition};
+use k8s_openapi::api::core::v1::{ContainerStatus, PodCondition};
 
 /// What becomes of a failure.
 #[derive(Clone, Debug, PartialEq, Eq)]

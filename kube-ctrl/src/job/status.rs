@@ -4,11 +4,11 @@ use super::facts::Facts;
 use super::policy::{Meaning, meaning};
 use super::verdict::{Verdict, condition};
 use super::{View, is_tracked};
+use crate::Result;
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Note, Plan};
-use crate::{Result, pods};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{Job, JobStatus, UncountedTerminatedPods};
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::collections::HashSet;
 

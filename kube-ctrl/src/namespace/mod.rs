@@ -5,11 +5,12 @@ mod plan;
 mod tests;
 
 use crate::discovery::Discovered;
+use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::{Error, Result};
 use futures::future::join_all;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, DynamicObject, ListParams};
 use std::sync::Arc;
 

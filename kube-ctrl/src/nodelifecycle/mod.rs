@@ -13,12 +13,13 @@ pub(crate) use pace::{REGION, ZONE, zone_key};
 pub(crate) use taints::taints;
 
 use crate::metrics::Tally;
+use crate::pods::Pod;
 use crate::pods::{self, BY_NODE};
 use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
 use crate::{Clock, Config, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use pace::Pace;
 use parking_lot::Mutex;
 use std::collections::HashMap;

@@ -3,10 +3,10 @@
 use super::pace::Eviction;
 use super::taints::{self, Drive};
 use super::{View, health};
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Note, Patch, Plan, Severity, Target, reference};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Node, Pod, PodCondition};
+use k8s_openapi::api::core::v1::{Node, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 use std::sync::Arc;

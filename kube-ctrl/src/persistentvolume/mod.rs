@@ -16,11 +16,12 @@ mod volume;
 pub(crate) use recycle::RECYCLER_IMAGE;
 pub use recycle::{RecycleView, Recycler, RecyclerTemplates};
 
+use crate::Result;
+use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::storage::{self, BIND_COMPLETED, BY_CLAIM, annotation, claim_of, claimed_class};
-use crate::{Result, pods};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::Api;
 use std::sync::Arc;

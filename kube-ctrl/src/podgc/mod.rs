@@ -3,11 +3,11 @@
 mod plan;
 
 use crate::metrics::Tally;
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
 use crate::{Clock, Config, Result};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use kube::api::Api;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};

@@ -1,10 +1,10 @@
 //! Which pods go.
 
 use super::View;
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, Plan, Target};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Node, Pod, PodCondition};
+use k8s_openapi::api::core::v1::{Node, PodCondition};
 use std::sync::Arc;
 
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";

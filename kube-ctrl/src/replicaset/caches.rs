@@ -2,10 +2,10 @@
 
 use super::View;
 use super::replicating::Replicating;
+use crate::Result;
 use crate::claim::{self, BY_CONTROLLER, Claim};
+use crate::pods::{self, Pod};
 use crate::runner::{Informer, Informers, Key, Wiring, controller_of};
-use crate::{Result, pods};
-use k8s_openapi::api::core::v1::Pod;
 use std::collections::HashMap;
 use std::sync::Arc;
 

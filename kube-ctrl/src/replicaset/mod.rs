@@ -10,10 +10,10 @@ mod tests;
 
 use crate::Result;
 use crate::claim::Claim;
+use crate::pods::Pod;
 use crate::runner::{Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ReplicaSet;
-use k8s_openapi::api::core::v1::Pod;
 use std::collections::HashMap;
 use std::sync::Arc;
 

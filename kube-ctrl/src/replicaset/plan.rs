@@ -2,9 +2,10 @@
 
 use super::replicating::{Replicating, Wanted};
 use super::{View, rank};
+use crate::pods::Pod;
 use crate::runner::{Action, Announce, Delete, Kind, Plan, Target, controller_reference, reference};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
+use k8s_openapi::api::core::v1::{self as core, PodTemplateSpec};
 use kube::api::ObjectMeta;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +57,7 @@ pub(crate) fn delete<O: Kind>(owner: &O, pod: &Arc<Pod>) -> Action {
 }
 
 /// A pod as its owner's template describes it; the server completes the name.
-pub(crate) fn pod_from_template<O: Kind>(owner: &O, template: Option<&PodTemplateSpec>) -> Pod {
+pub(crate) fn pod_from_template<O: Kind>(owner: &O, template: Option<&PodTemplateSpec>) -> core::Pod {
     let meta = template.and_then(|template| template.metadata.clone()).unwrap_or_default();
     let metadata = ObjectMeta {
         generate_name: Some(format!("{}-", owner.meta().name.as_deref().unwrap_or_default())),
@@ -67,5 +68,5 @@ pub(crate) fn pod_from_template<O: Kind>(owner: &O, template: Option<&PodTemplat
         owner_references: Some(vec![controller_reference(owner)]),
         ..ObjectMeta::default()
     };
-    Pod { metadata, spec: template.and_then(|template| template.spec.clone()), status: None }
+    core::Pod { metadata, spec: template.and_then(|template| template.spec.clone()), status: None }
 }

@@ -1,8 +1,7 @@
 //! Which pods a set parts with first.
 
-use crate::pods;
+use crate::pods::{self, Pod};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use std::cmp::{Ordering, Reverse};
 use std::collections::HashMap;
 use std::sync::Arc;

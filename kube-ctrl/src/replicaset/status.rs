@@ -2,11 +2,11 @@
 
 use super::View;
 use super::replicating::{Replicating, Wanted};
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Plan};
-use crate::{Error, Result, pods};
+use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ReplicaSetCondition, ReplicaSetStatus};
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::sync::Arc;
 

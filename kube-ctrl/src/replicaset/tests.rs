@@ -1,10 +1,10 @@
 use super::{View, plan, rank, status};
 use crate::claim::Claim;
+use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ReplicaSet;
-use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;

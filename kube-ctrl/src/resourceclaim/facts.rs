@@ -1,8 +1,8 @@
 //! What pods and claims say about each other.
 
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::runner::{Key, controller_of};
-use k8s_openapi::api::core::v1::{Pod, PodResourceClaim};
+use k8s_openapi::api::core::v1::PodResourceClaim;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 

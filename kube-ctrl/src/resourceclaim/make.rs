@@ -2,9 +2,9 @@
 
 use super::PodView;
 use super::facts::{self, ANNOTATION, Named};
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Announce, Note, Patch, Plan, Severity, Target, controller_reference, reference};
-use k8s_openapi::api::core::v1::{Pod, PodResourceClaim};
+use k8s_openapi::api::core::v1::PodResourceClaim;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
 use kube::api::ObjectMeta;
 use serde_json::json;

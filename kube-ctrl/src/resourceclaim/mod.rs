@@ -9,11 +9,11 @@ mod release;
 #[cfg(test)]
 mod tests;
 
+use crate::Result;
 use crate::metrics::Tally;
+use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
-use crate::{Result, pods};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
 use kube::api::Api;
 use std::collections::HashMap;

@@ -1,6 +1,6 @@
 use super::{ClaimView, PodView, facts, make, release};
+use crate::pods::Pod;
 use crate::runner::{Action, Object};
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimTemplate};
 use serde_json::{Value, from_value, json};
 use std::collections::HashMap;

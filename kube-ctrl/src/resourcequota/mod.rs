@@ -8,9 +8,10 @@ mod others;
 mod tests;
 
 use crate::Result;
+use crate::pods::Pod;
 use crate::runner::{Action, Change, Informer, Informers, Key, Plan, Queue, Reconcile, Wiring};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, ResourceQuota, ResourceQuotaStatus, Service};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::Resource;
 use kube_api_values::quantity::Quantity as Amount;

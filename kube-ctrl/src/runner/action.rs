@@ -41,6 +41,8 @@ pub enum Action {
     Together(Vec<Action>),
     /// Runs a step, of whose failure an event tells. A conflict is not worth one: the next plan has the newer object.
     Announced(Box<Action>, Box<Announce>),
+    /// Patches an object of a built-in kind so that the items of a list that the patch does not name stay, as conditions do.
+    StrategicPatch(Box<Patch>),
 }
 
 /// A JSON merge patch.

@@ -9,8 +9,8 @@ use futures::stream::{self, StreamExt};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource;
 use kube::api::{
-    DeleteParams, DynamicObject, GetParams, ListParams, PartialObjectMeta, PatchParams, PostParams,
-    Preconditions, Request,
+    DeleteParams, DynamicObject, GetParams, ListParams, PartialObjectMeta, Patch as Content, PatchParams,
+    PostParams, Preconditions, Request,
 };
 use kube::core::Status;
 use kube_ctrl_informer::Head;
@@ -66,7 +66,8 @@ impl Executor {
                 Action::UpdateStatus(object) => {
                     self.write(&object, Write::Subresource("status")).await.map(|_| ())
                 }
-                Action::Patch(patch) => self.patch(*patch).await,
+                Action::Patch(patch) => self.patch(&patch, Content::Merge(&patch.body)).await,
+                Action::StrategicPatch(patch) => self.patch(&patch, Content::Strategic(&patch.body)).await,
                 Action::Amend(patch) => self.amend(*patch).await,
                 Action::Delete(delete) => self.delete(*delete).await,
                 Action::DeleteCollection(target) => self.delete_collection(&target).await,
@@ -136,14 +137,13 @@ impl Executor {
         }
     }
 
-    async fn patch(&self, patch: Patch) -> Result<()> {
+    async fn patch(&self, patch: &Patch, body: Content<&Value>) -> Result<()> {
         let (path, name, params) = (path(&patch.target), &patch.target.key.name, PatchParams::default());
-        let body = kube::api::Patch::Merge(&patch.body);
         let request = match patch.subresource {
             None => path.patch(name, &params, &body),
             Some(subresource) => path.patch_subresource(subresource, name, &params, &body),
         };
-        self.change(&patch, request.map_err(kube::Error::BuildRequest)?).await
+        self.change(patch, request.map_err(kube::Error::BuildRequest)?).await
     }
 
     async fn amend(&self, patch: Patch) -> Result<()> {

@@ -4,6 +4,7 @@ use super::{Anything, Informer, Kind, Target, lean};
 use crate::Result;
 use crate::directory::Directory;
 use crate::discovery::Discovery;
+use crate::pods::Pod;
 use futures::future::{BoxFuture, FutureExt};
 use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
 use kube::{Client, Resource};
@@ -34,8 +35,8 @@ pub struct Informers {
 #[derive(Default)]
 struct State {
     typed: HashMap<TypeId, Box<dyn Any + Send + Sync>>,
-    /// By `(group, kind)`, for answers to actions that name a kind only by its words.
-    erased: HashMap<(String, String), Arc<dyn Erased>>,
+    /// By `(group, kind)`, for answers to actions that name a kind only by its words. Pods have two types.
+    erased: HashMap<(String, String), Vec<Arc<dyn Erased>>>,
     /// Informers waiting for [`Informers::start`].
     idle: Vec<Arc<dyn Erased>>,
     seed: u64,
@@ -138,7 +139,7 @@ impl State {
         let erased: Arc<dyn Erased> = Arc::new(informer.clone());
         let name = (K::group(&()).into_owned(), K::kind(&()).into_owned());
         self.typed.insert(TypeId::of::<K>(), Box::new(informer.clone()));
-        self.erased.insert(name, erased.clone());
+        self.erased.entry(name).or_default().push(erased.clone());
         self.idle.push(erased);
         informer
     }
@@ -240,7 +241,7 @@ impl Informers {
     /// The cache of a resource that some controller has asked for, by the metadata in it.
     pub(crate) fn anything(&self, resource: &ApiResource) -> Option<Arc<dyn Anything>> {
         let name = (resource.group.clone(), resource.kind.clone());
-        self.shared.lock().erased.get(&name).map(|informer| informer.anything())
+        self.shared.lock().erased.get(&name)?.first().map(|informer| informer.anything())
     }
 
     /// Starts every informer that does not run yet; its tasks end with `shutdown`.
@@ -286,13 +287,13 @@ impl Informers {
 
     /// Shows every object to every handler again.
     pub fn resync(&self) {
-        let informers: Vec<_> = self.shared.lock().erased.values().cloned().collect();
+        let informers: Vec<_> = self.shared.lock().erased.values().flatten().cloned().collect();
         informers.iter().for_each(|informer| informer.resync());
     }
 
     /// Shows the server's answer to a write of ours to the informer of its kind, if there is one.
     pub(crate) fn absorb(&self, target: &Target, object: &str) {
-        if let Some(informer) = self.erased(target) {
+        for informer in self.erased(target) {
             let whole = self.shared.lock().holds_whole(informer.kind_id());
             informer.absorb(object, whole);
         }
@@ -308,14 +309,16 @@ impl Informers {
 
     /// An object as the cache of its kind has it, unless it lacks there what this user would miss.
     pub(crate) fn known(&self, target: &Target) -> Option<Value> {
-        let is_enough =
-            |cache: &Arc<dyn Erased>| !self.whole || self.shared.lock().holds_whole(cache.kind_id());
-        self.erased(target).filter(is_enough)?.known(target)
+        let is_enough = |cache: &&Arc<dyn Erased>| {
+            let kind = cache.kind_id();
+            kind != TypeId::of::<Pod>() && (!self.whole || self.shared.lock().holds_whole(kind))
+        };
+        self.erased(target).iter().find(is_enough)?.known(target)
     }
 
-    fn erased(&self, target: &Target) -> Option<Arc<dyn Erased>> {
+    fn erased(&self, target: &Target) -> Vec<Arc<dyn Erased>> {
         let name = (target.resource.group.clone(), target.resource.kind.clone());
-        self.shared.lock().erased.get(&name).cloned()
+        self.shared.lock().erased.get(&name).cloned().unwrap_or_default()
     }
 
     /// Each has a seed of its own.
@@ -344,8 +347,6 @@ impl Informers {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::api::core::v1::Pod;
-
     use super::*;
 
     #[tokio::test]

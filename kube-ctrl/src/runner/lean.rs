@@ -1,16 +1,18 @@
 //! Objects without what no controller of this crate reads.
 //!
-//! Most of what a manager holds are pods, and most of a pod is what only its node needs. What is left has no spare room in its lists either:
-//! each would have room for four.
+//! Most of what a manager holds are pods, and most of a pod is what only its node needs.
 
 use super::Kind;
-use k8s_openapi::api::core::v1::{Pod, PodSpec, PodStatus};
+use crate::pods::Pod;
+use k8s_openapi::api::core::v1::Toleration;
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
 use kube_ctrl_informer::Sieve::{self, Mentioning, Nothing, Within};
 use kube_ctrl_informer::{ReadError, decode, decode_metadata};
 use memchr::memmem;
 use serde::de::DeserializeOwned;
 use std::any::{Any, TypeId};
+use std::borrow::Cow;
+use std::sync::LazyLock;
 
 /// A sieve that leaves out the fields before the semicolon, and has other sieves for those after it.
 macro_rules! without {
@@ -23,19 +25,28 @@ const ANY: Sieve = without!(; "metadata": METADATA);
 const OWNERSHIP: Sieve = without!("apiVersion" "kind";
     "metadata": without!("annotations" "creationTimestamp" "generateName" "labels" "managedFields";));
 const POD: Sieve = without!(; "metadata": METADATA, "spec": SPEC, "status": STATUS);
-const QUIET_POD: Sieve = without!(; "metadata": METADATA, "spec": SPEC,
-    "status": without!("allocatedResources" "hostIP" "hostIPs" "containerStatuses"; "initContainerStatuses": CONTAINER_STATUS));
+const QUIET_POD: Sieve = without!(; "metadata": METADATA, "spec": SPEC, "status": without!("containerStatuses";
+    "conditions": Mentioning(&["\"Ready\"", "DisruptionTarget", "PodResizePending"]), "initContainerStatuses": CONTAINER_STATUS));
 /// Claims and secrets are kept as long as a pod names them, and volumes of drivers are counted.
-const SPEC: Sieve = without!("dnsConfig" "dnsPolicy" "hostAliases" "preemptionPolicy" "schedulerName" "securityContext"
-    "serviceAccount" "topologySpreadConstraints";
+const SPEC: Sieve = without!(;
     "containers": CONTAINER, "initContainers": CONTAINER, "volumes": Mentioning(&["secret", "Secret", "Claim", "csi"]));
-const CONTAINER: Sieve = without!("args" "command" "image" "imagePullPolicy" "lifecycle" "livenessProbe" "readinessProbe"
-    "securityContext" "startupProbe" "terminationMessagePath" "terminationMessagePolicy" "volumeDevices" "volumeMounts";
-    "env": Mentioning(&["secretKeyRef"]), "envFrom": Mentioning(&["secretRef"]));
-const STATUS: Sieve = without!("allocatedResources" "hostIP" "hostIPs";
-    "containerStatuses": CONTAINER_STATUS, "initContainerStatuses": CONTAINER_STATUS);
+const CONTAINER: Sieve =
+    without!(; "env": Mentioning(&["secretKeyRef"]), "envFrom": Mentioning(&["secretRef"]));
+const STATUS: Sieve =
+    without!(; "containerStatuses": CONTAINER_STATUS, "initContainerStatuses": CONTAINER_STATUS);
 const CONTAINER_STATUS: Sieve =
     without!("allocatedResources" "containerID" "image" "imageID" "user" "volumeMounts";);
+
+/// The tolerations that a server gives to nearly every pod, which all of those share.
+static USUAL: LazyLock<[Toleration; 2]> = LazyLock::new(|| {
+    ["not-ready", "unreachable"].map(|trouble| Toleration {
+        key: Some(format!("node.kubernetes.io/{trouble}")),
+        operator: Some("Exists".into()),
+        effect: Some("NoExecute".into()),
+        toleration_seconds: Some(300),
+        value: None,
+    })
+});
 
 /// Reads all of an object.
 pub(super) fn whole<K: DeserializeOwned>(text: &str) -> Result<K, ReadError> {
@@ -54,9 +65,10 @@ pub(super) fn read<K: Kind>(text: &str) -> Result<K, ReadError> {
     fit(&mut meta.owner_references);
     fit(&mut meta.finalizers);
     let any: &mut dyn Any = &mut object;
-    if let Some(pod) = any.downcast_mut::<Pod>() {
-        pod.spec.iter_mut().for_each(spec);
-        pod.status.iter_mut().for_each(status);
+    if let Some(spec) = any.downcast_mut::<Pod>().and_then(|pod| pod.spec.as_mut())
+        && spec.tolerations.as_deref() == Some(&USUAL[..])
+    {
+        spec.tolerations = Some(Cow::Borrowed(&USUAL[..]));
     }
     Ok(object)
 }
@@ -79,27 +91,12 @@ fn fit<T>(list: &mut Option<Vec<T>>) {
     }
 }
 
-fn spec(spec: &mut PodSpec) {
-    spec.containers.iter_mut().for_each(|container| fit(&mut container.ports));
-    spec.containers.shrink_to_fit();
-    fit(&mut spec.init_containers);
-    fit(&mut spec.tolerations);
-    fit(&mut spec.volumes);
-}
-
-fn status(status: &mut PodStatus) {
-    fit(&mut status.container_statuses);
-    fit(&mut status.init_container_statuses);
-    fit(&mut status.conditions);
-    fit(&mut status.pod_ips);
-}
-
-/// Whether a pod stays, and its containers run as they were started: nobody asks about them then. In doubt it is not so.
+/// Whether a pod stays, and its containers run as they were started: nobody asks about them then, or about most of its conditions. In doubt it is not so.
 fn is_quiet(pod: &str) -> bool {
     let after = |word: &'static str| {
         memmem::find_iter(pod.as_bytes(), word).map(move |at| pod.get(at + word.len()..).unwrap_or_default())
     };
-    ["deletionTimestamp", "terminated", "waiting"].iter().all(|word| after(word).next().is_none())
+    ["deletionTimestamp", "terminated", "waiting", "Failed"].iter().all(|word| after(word).next().is_none())
         && after("restartCount\":").all(|count| count.starts_with('0'))
         // Quotas count what the containers of a resized pod still hold.
         && after("\"generation\":").next().is_none_or(|number| number.starts_with("1,"))
@@ -119,10 +116,12 @@ mod tests {
         let text = json!({"metadata": {"name": "p", "managedFields": fields}, "spec": {"containers": [container], "volumes": volumes}});
         let pod: Pod = read(&text.to_string()).unwrap();
         assert_eq!(pod.metadata.managed_fields, None);
-        let spec = serde_json::to_value(pod.spec).unwrap();
         let kept =
             json!({"name": "c", "ports": [{"containerPort": 80}], "resources": {"requests": {"cpu": "1"}}});
-        assert_eq!(spec, json!({"containers": [kept], "volumes": [volumes[1]]}));
+        assert_eq!(
+            pod.spec,
+            serde_json::from_value(json!({"containers": [kept], "volumes": [volumes[1]]})).unwrap()
+        );
     }
 
     #[test]
@@ -137,6 +136,16 @@ mod tests {
                 is_kept,
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn all_conditions_are_kept_of_a_pod_that_has_failed() {
+        let conditions = ["Initialized", "Ready", "DisruptionTarget", "own"]
+            .map(|type_| json!({"type": type_, "status": "True"}));
+        for (phase, kept) in [("Running", 2), ("Failed", 4)] {
+            let text = json!({"status": {"phase": phase, "conditions": conditions}}).to_string();
+            assert_eq!(read::<Pod>(&text).unwrap().status.unwrap().conditions.unwrap().len(), kept);
         }
     }
 

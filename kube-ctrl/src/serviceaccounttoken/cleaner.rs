@@ -1,11 +1,12 @@
 //! Tokens that nobody has used for a year.
 
 use super::{ACCOUNT, BY_OTHER, TYPE, account_of, secrets_of};
+use crate::pods::Pod;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
 use crate::{Config, Result};
 use jiff::Timestamp;
 use jiff::civil::Date;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, ServiceAccount};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,10 +1,11 @@
 //! A set's pods: their ordinals, and what a new one is like.
 
 use super::claims;
+use crate::pods::Pod;
 use crate::replicaset::pod_from_template;
 use crate::revisions::VERSION;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
-use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
+use k8s_openapi::api::core::v1::{self as core, PodTemplateSpec};
 use std::ops::Range;
 
 /// At most so many pods are made in one plan.
@@ -51,7 +52,7 @@ pub(super) fn has_identity(pod: &Pod) -> bool {
 }
 
 /// The pod of an ordinal, made from a template.
-pub(super) fn make(set: &StatefulSet, template: &PodTemplateSpec, version: &str, ordinal: i32) -> Pod {
+pub(super) fn make(set: &StatefulSet, template: &PodTemplateSpec, version: &str, ordinal: i32) -> core::Pod {
     let mut pod = pod_from_template(set, Some(template));
     let name = name(set, ordinal);
     let labels = pod.metadata.labels.get_or_insert_default();

@@ -16,11 +16,12 @@ mod tests;
 
 use crate::claim::{self, BY_CONTROLLER, Claim};
 use crate::metrics::Tally;
+use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring, controller_of};
 use crate::{Result, revisions};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet, StatefulSetSpec};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use std::collections::HashMap;
 use std::sync::Arc;
 

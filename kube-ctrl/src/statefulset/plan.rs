@@ -3,11 +3,10 @@
 use super::events::{self, CREATE, DELETE, UPDATE};
 use super::rollout::Versions;
 use super::{View, claims, member};
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, Patch, Plan, Target};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSetSpec;
-use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;

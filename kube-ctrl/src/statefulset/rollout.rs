@@ -2,12 +2,12 @@
 
 use super::plan::Steps;
 use super::{View, member, status};
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::portion::portion;
 use crate::revisions::{Revisions, template_of};
 use crate::runner::Action;
 use k8s_openapi::api::apps::v1::{RollingUpdateStatefulSetStrategy, StatefulSetSpec};
-use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
+use k8s_openapi::api::core::v1::PodTemplateSpec;
 
 const HASH: &str = "controller.kubernetes.io/hash";
 

@@ -2,11 +2,11 @@
 
 use super::rollout::Versions;
 use super::{View, member};
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Plan};
-use crate::{Error, Result, pods, revisions};
+use crate::{Error, Result, revisions};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetStatus};
-use k8s_openapi::api::core::v1::Pod;
 
 /// A count as statuses carry it.
 pub(super) fn size(count: usize) -> i32 {

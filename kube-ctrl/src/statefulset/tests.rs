@@ -1,9 +1,10 @@
 use super::{View, levels, plan, status};
 use crate::claim::Claim;
+use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -5,11 +5,12 @@ mod plan;
 mod tests;
 
 use crate::metrics::Tally;
+use crate::pods::Pod;
 use crate::pods::{self, BY_NODE};
 use crate::runner::{Informer, Informers, Key, Look, Plan, Reconcile, Wiring};
 use crate::{Clock, Config, Result};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Node, Pod, Taint};
+use k8s_openapi::api::core::v1::{Node, Taint};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;

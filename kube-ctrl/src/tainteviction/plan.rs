@@ -1,10 +1,10 @@
 //! How long a pod may stay.
 
 use super::View;
-use crate::pods;
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, Note, Plan, Severity, Target, reference};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Pod, Taint, Toleration};
+use k8s_openapi::api::core::v1::{Taint, Toleration};
 use std::time::Duration;
 
 /// How long a pod endures its node's taints.

@@ -1,6 +1,7 @@
 use super::plan::{Endurance, endurance};
+use crate::pods::Pod;
 use jiff::SignedDuration;
-use k8s_openapi::api::core::v1::{Pod, Taint};
+use k8s_openapi::api::core::v1::Taint;
 use serde_json::{Value, json};
 
 #[test]

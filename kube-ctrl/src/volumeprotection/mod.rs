@@ -4,11 +4,12 @@
 #[cfg(test)]
 mod tests;
 
+use crate::pods::{self, Pod};
 use crate::runner::{Action, Informer, Informers, Key, Kind, Object, Plan, Reconcile, Wiring};
-use crate::{Error, Result, pods, storage};
+use crate::{Error, Result, storage};
 use futures::StreamExt;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::VolumeAttributesClass;
 use kube::Resource;
 use kube_ctrl_informer::{Event, Source, Unreadable, decode, seed_for};

@@ -24,7 +24,8 @@ fn pod(name: &str, node: &str, seconds: u32) -> Value {
 
 async fn run(cluster: &Cluster, name: &str, node: &str, seconds: u32) {
     cluster.create::<Pod>(pod(name, node, seconds)).await;
-    let status = json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
+    let conditions = ["Ready", "Initialized"].map(|type_| json!({"type": type_, "status": "True"}));
+    let status = json!({"status": {"phase": "Running", "conditions": conditions}});
     cluster.api::<Pod>().patch_status(name, &PatchParams::default(), &Patch::Merge(status)).await.unwrap();
 }
 
@@ -57,8 +58,10 @@ async fn pods_of_a_silent_node_are_marked_and_evicted_and_the_node_may_return(se
     let expected = [(unreachable.clone(), "NoSchedule".to_owned()), (unreachable, "NoExecute".to_owned())];
     assert_eq!(taints(&nodes.get("dead").await.unwrap()), expected);
     let lost = cluster.api::<Pod>().get("lost").await.unwrap();
-    let condition = lost.status.unwrap().conditions.unwrap().remove(0);
-    assert_eq!((condition.type_.as_str(), condition.status.as_str()), ("Ready", "False"));
+    let conditions = lost.status.unwrap().conditions.unwrap();
+    let has = |type_: &str, status: &str| conditions.iter().any(|c| c.type_ == type_ && c.status == status);
+    // The fake server replaces lists.
+    assert!(has("Ready", "False") && (has("Initialized", "True") || matches!(server, Server::Fake)));
 
     tokio::time::sleep(Duration::from_secs(280)).await;
     assert!(cluster.api::<Pod>().get("lost").await.unwrap().metadata.deletion_timestamp.is_none());

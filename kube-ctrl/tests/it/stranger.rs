@@ -3,15 +3,19 @@
 use super::fake::Fake;
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::{Api, ObjectMeta, PostParams};
 use kube::{Client, Resource};
+use kube_ctrl::endpoints::{EndpointsController, View};
 use kube_ctrl::runner::{Action, Informer, Informers, Key, Kind, Object, Plan, Reconcile, Wiring};
 use kube_ctrl::{Clock, Config, ControllerManager, Result};
 use serde::{Deserialize, Serialize};
+use serde_json::{from_value, json};
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Widget {
@@ -132,5 +136,26 @@ fn objects_of_any_kind_compare_and_come_back_typed() {
     assert_eq!(one, widget(1).into());
     assert_ne!(one, other);
     assert_eq!(one.get::<Widget>(), Some(&widget(1)));
-    assert_eq!(one.get::<k8s_openapi::api::core::v1::Pod>(), None);
+    assert_eq!(one.get::<Pod>(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_that_runs_the_controller_of_endpoints_itself_sees_whole_pods() {
+    let client = Fake::new(Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap())).client();
+    let service =
+        json!({"metadata": {"name": "web"}, "spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}});
+    let pod = json!({"metadata": {"name": "p", "labels": {"app": "web"}},
+        "spec": {"containers": [{"name": "c", "image": "shop"}]}, "status": {"podIP": "10.0.0.7"}});
+    let params = PostParams::default();
+    Service::api(client.clone(), "default").create(&params, &from_value(service).unwrap()).await.unwrap();
+    Pod::api(client.clone(), "default").create(&params, &from_value(pod).unwrap()).await.unwrap();
+    let informers = Arc::new(Informers::new(client, 1));
+    let controller = EndpointsController::new(&informers);
+    informers.start(&TaskTracker::new(), &CancellationToken::new());
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    let view = controller.observe(&Key::new("default", "web")).await.unwrap().unwrap();
+    let View::Service(_, pods, None) = &view else { panic!("{view:?}") };
+    assert_eq!(pods[0].spec.as_ref().unwrap().containers[0].image.as_deref(), Some("shop"));
+    assert!(format!("{:?}", controller.plan(&view, Timestamp::UNIX_EPOCH)).contains("10.0.0.7"));
 }

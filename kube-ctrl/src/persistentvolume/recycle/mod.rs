@@ -10,11 +10,12 @@ pub use template::RecyclerTemplates;
 
 use super::find::phase;
 use super::volume::policy;
+use crate::pods::{self, Pod};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::storage::{self, BY_CLAIM, claim_of};
-use crate::{Config, Result, pods};
+use crate::{Config, Result};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{self as core, PersistentVolume, PersistentVolumeClaim};
 use kube::api::Api;
 use std::sync::Arc;
 use template::Templates;
@@ -40,7 +41,7 @@ pub struct RecycleView {
     /// `None`: there is nothing to empty.
     volume: Option<Arc<PersistentVolume>>,
     /// The pod that has the recycler's name, whole.
-    pod: Option<Pod>,
+    pod: Option<core::Pod>,
     /// Pods that have not ended and name the claim that the volume was for.
     users: Vec<String>,
 }
@@ -104,7 +105,7 @@ impl Reconcile for Recycler {
         let volume = Api::<PersistentVolume>::all(client.clone()).get_opt(&key.name).await?.filter(is_due);
         let wanted = volume.as_ref().and_then(|volume| self.templates.of(volume).metadata.namespace.clone());
         let Some(namespace) = wanted.or(known) else { return Ok(None) };
-        let pod = Api::<Pod>::namespaced(client, &namespace).get_opt(&name).await?;
+        let pod = Api::<core::Pod>::namespaced(client, &namespace).get_opt(&name).await?;
         let users = match &volume {
             Some(volume) => self.users(volume).await?,
             None => Vec::new(),

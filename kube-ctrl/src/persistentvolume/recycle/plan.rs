@@ -4,7 +4,6 @@ use super::template::Templates;
 use super::{PREFIX, RecycleView};
 use crate::persistentvolume::bind::{set_status, unbind};
 use crate::persistentvolume::find::phase;
-use crate::pods;
 use crate::runner::{Action, Delete, Key, Note, Plan, Target};
 use crate::storage::{annotation, claim_of};
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod, Volume};
@@ -28,7 +27,7 @@ pub(super) fn plan(view: &RecycleView, templates: &Templates) -> Plan {
     let delete = |pod: &Pod| Action::from(Delete::of(Target::of(pod)));
     let Some(volume) = view.volume.as_deref() else {
         let left = view.pod.iter().filter(|pod| annotation(&pod.metadata, AFTER).is_some());
-        return Plan::of(left.filter(|pod| !pods::is_terminating(pod)).map(delete).collect());
+        return Plan::of(left.filter(|pod| pod.metadata.deletion_timestamp.is_none()).map(delete).collect());
     };
     let wanted = recycler(volume, templates.of(volume));
     match &view.pod {
@@ -37,7 +36,7 @@ pub(super) fn plan(view: &RecycleView, templates: &Templates) -> Plan {
             let message = format!("Volume is used by pods: {}", view.users.join(","));
             Plan::of(vec![Note::normal(volume, "VolumeFailedRecycle", message).into()]).again_after(PAUSE)
         }
-        Some(pod) if pods::is_terminating(pod) => Plan::nothing(),
+        Some(pod) if pod.metadata.deletion_timestamp.is_some() => Plan::nothing(),
         Some(pod) if !is_same(pod, &wanted) => Plan::of(vec![delete(pod)]),
         Some(pod) => Plan::of(outcome(volume, pod)),
     }
@@ -45,7 +44,7 @@ pub(super) fn plan(view: &RecycleView, templates: &Templates) -> Plan {
 
 /// The pod stays until the volume says what came of it.
 fn outcome(volume: &PersistentVolume, pod: &Pod) -> Vec<Action> {
-    match pods::phase(pod) {
+    match pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default() {
         "Succeeded" => {
             let done = Note::normal(volume, "VolumeRecycled", "Volume recycled");
             // First, since the binder may be faster with the phase, which ends this plan.

@@ -1,5 +1,6 @@
 use super::*;
 use crate::runner::{Action, Object};
+use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
 fn volume(phase: &str, claim: &str) -> Option<Arc<PersistentVolume>> {

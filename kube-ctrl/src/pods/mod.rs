@@ -1,8 +1,12 @@
 //! Facts about pods that several controllers agree on.
 
+mod held;
+
+pub(crate) use held::{Container, Pod};
+
 use crate::runner::{Action, Patch, Target};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::core::v1::PodCondition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 use std::sync::Arc;
@@ -74,34 +78,21 @@ pub(crate) fn node_words(pod: &Pod) -> Vec<String> {
     Some(node(pod).to_owned()).filter(|node| !node.is_empty()).into_iter().collect()
 }
 
-/// Sets a condition, keeping the transition time of a status that stays.
-pub(crate) fn set_condition(pod: &mut Pod, mut condition: PodCondition) {
-    let conditions = pod.status.get_or_insert_default().conditions.get_or_insert_default();
-    match conditions.iter_mut().find(|known| known.type_ == condition.type_) {
-        Some(known) => {
-            if known.status == condition.status {
-                condition.last_transition_time = known.last_transition_time.take();
-            }
-            *known = condition;
-        }
-        None => conditions.push(condition),
+/// Writes a condition of a pod, and its phase if one is given, unless the pod has changed since. A status that stays keeps its time.
+pub(crate) fn tell(pod: &Pod, told: Option<PodCondition>, phase: Option<&str>) -> Action {
+    let mut status = json!({});
+    if let Some(told) = &told {
+        let same = condition(pod, &told.type_).filter(|known| known.status == told.status);
+        status["conditions"] = json!([{"type": told.type_, "status": told.status, "reason": told.reason,
+            "message": told.message, "lastTransitionTime": same.unwrap_or(told).last_transition_time}]);
     }
-}
-
-/// Writes a condition of a pod, and its phase if one is given, unless the pod has changed since.
-pub(crate) fn tell(pod: &Pod, condition: Option<PodCondition>, phase: Option<&str>) -> Action {
-    let mut told = Pod { status: pod.status.clone(), ..Pod::default() };
-    if let Some(condition) = condition {
-        set_condition(&mut told, condition);
-    }
-    let mut status = json!({"conditions": told.status.and_then(|status| status.conditions)});
     if let Some(phase) = phase {
         status["phase"] = phase.into();
     }
     let meta = &pod.metadata;
     let body =
         json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "status": status});
-    Patch { target: Target::of(pod), subresource: Some("status"), body }.into()
+    Action::StrategicPatch(Box::new(Patch { target: Target::of(pod), subresource: Some("status"), body }))
 }
 
 /// The condition that says that somebody other than its owner ends a pod.
