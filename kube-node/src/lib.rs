@@ -128,6 +128,7 @@ pub mod log;
 pub mod network;
 mod node;
 mod objects;
+mod packed;
 mod plugins;
 mod pod;
 mod podresources;

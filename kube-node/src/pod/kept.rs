@@ -1,17 +1,16 @@
 //! Pods that are decoded only while something happens to them.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use lz4_flex::block::{compress_prepend_size_with_dict, decompress_size_prepended_with_dict};
 use parking_lot::Mutex;
 
 use super::{phase::is_over, ports, quantity, resources::request, spec::pod_ref};
-use crate::seam::PodRef;
-
-/// Of a model, so many bytes are kept.
-const MODEL: usize = 16 << 10;
+use crate::{
+    packed::{Model, Packed},
+    seam::PodRef,
+};
 
 /// One version of a pod. Decoded it takes twenty times the room that it takes packed, and most pods just run. Clones are one.
 #[derive(Debug, Clone)]
@@ -32,13 +31,8 @@ pub(crate) struct Outline {
 #[derive(Debug)]
 enum Form {
     Decoded(Arc<Pod>),
-    /// Its text, compressed, and the model's.
-    Packed(Box<[u8]>, Arc<[u8]>),
+    Packed(Packed),
 }
-
-/// The text of the first pod that a node has packed. Any two pods have most of their words in common.
-#[derive(Debug, Default)]
-pub(crate) struct Model(OnceLock<Arc<[u8]>>);
 
 impl Outline {
     pub(crate) fn of(pod: &Pod) -> Self {
@@ -75,9 +69,8 @@ impl Kept {
             return false;
         }
         if let Form::Decoded(_) = *form {
-            let Ok(text) = serde_json::to_vec(&*own) else { return false };
-            let model = model.0.get_or_init(|| text.get(..MODEL).unwrap_or(&text).into());
-            *form = Form::Packed(compress_prepend_size_with_dict(&text, model)[..].into(), Arc::clone(model));
+            let Some(packed) = model.pack(&*own) else { return false };
+            *form = Form::Packed(packed);
         }
         true
     }
@@ -87,11 +80,7 @@ impl Form {
     fn get(&self) -> Arc<Pod> {
         match self {
             Self::Decoded(pod) => Arc::clone(pod),
-            // What a pod has been written as reads as one.
-            Self::Packed(bytes, model) => {
-                let text = decompress_size_prepended_with_dict(bytes, model).unwrap_or_default();
-                Arc::new(serde_json::from_str(&String::from_utf8_lossy(&text)).unwrap_or_default())
-            }
+            Self::Packed(packed) => Arc::new(packed.read()),
         }
     }
 }
@@ -114,8 +103,8 @@ mod tests {
         let kept = Kept::new(Arc::clone(pod));
         assert!(kept.clone().pack(pod, model) && kept.pack(pod, model) && !kept.pack(&Arc::default(), model));
         assert_eq!((Arc::strong_count(pod), &kept.get(), kept.outline().cpu_millis), (1, pod, 250));
-        let Form::Packed(bytes, _) = &*kept.0.1.lock() else { panic!("it is packed") };
-        bytes.len()
+        let Form::Packed(packed) = &*kept.0.1.lock() else { panic!("it is packed") };
+        packed.bytes()
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! What the runtime has for one pod, and what its worker remembers about it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ResourceRequirements;
+use vecmap::VecMap;
 
 use super::{backoff::Backoff, names, resize::Refusal};
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxState, SandboxStatus};
@@ -170,7 +171,7 @@ pub(crate) struct Memory {
     pub(crate) problems: BTreeMap<String, Problem>,
     /// Image back-off per container.
     pub(crate) images: BTreeMap<String, Backoff>,
-    pub(crate) health: HashMap<ContainerId, Health>,
+    pub(crate) health: VecMap<ContainerId, Health>,
     /// Until when each container that is being stopped may run.
     pub(crate) stopping: BTreeMap<ContainerId, Timestamp>,
     /// Restart counts that the API server knows, for containers that the runtime has forgotten.
@@ -186,7 +187,7 @@ pub(crate) struct Memory {
     /// Containers that were told to stop so that another instance takes their place, whatever the restart policy.
     pub(crate) replaced: BTreeSet<ContainerId>,
     /// The resources that running containers have.
-    pub(crate) given: HashMap<ContainerId, ResourceRequirements>,
+    pub(crate) given: VecMap<ContainerId, ResourceRequirements>,
     /// Why running containers could not get others.
     pub(crate) resize_error: Option<String>,
     /// Why a resize that the API server knows of has to wait.

@@ -16,10 +16,11 @@ use crate::{
     events::Recorder,
     kernel::{self, Version},
     objects::Objects,
+    packed::Model,
     pod::{
         apparmor,
         fields::FieldContext,
-        kept::{Kept, Model, Outline},
+        kept::{Kept, Outline},
         observed::Ending,
         place::{asks_for_labels, is_wanted},
         ports, pressure,

@@ -170,11 +170,13 @@ impl Runtime for FakeRuntime {
         for container in running.iter().filter(|c| c.state == ContainerState::Running) {
             self.end(&container.id, KILLED, ContainerReason::Error);
         }
-        let changed = self.state.lock().sandboxes.get_mut(id).map(|Sandbox { status: sandbox, .. }| {
-            sandbox.state = SandboxState::NotReady;
-            sandbox.ips.clear();
-            sandbox.pod.uid.clone()
-        });
+        let changed = self.state.lock().sandboxes.get_mut(id).map(Box::as_mut).map(
+            |Sandbox { status: sandbox, .. }| {
+                sandbox.state = SandboxState::NotReady;
+                sandbox.ips.clear();
+                sandbox.pod.uid.clone()
+            },
+        );
         if let Some(uid) = changed {
             self.send(uid, RuntimeEventKind::SandboxChanged(id.clone()));
         }
@@ -201,7 +203,7 @@ impl Runtime for FakeRuntime {
             .sandboxes
             .values()
             .filter(|s| filter.matches(&s.status))
-            .map(Sandbox::shown)
+            .map(|sandbox| sandbox.shown())
             .collect())
     }
 

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     Error, Result,
+    packed::Model,
     seam::{
         ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus,
         ImageStatus, NodeStats, SandboxConfig, SandboxId, SandboxState, SandboxStatus,
@@ -24,14 +25,16 @@ use crate::{
 
 #[derive(Debug)]
 pub(super) struct State {
-    pub(super) sandboxes: HashMap<SandboxId, Sandbox>,
-    pub(super) containers: HashMap<ContainerId, Container>,
+    pub(super) sandboxes: HashMap<SandboxId, Box<Sandbox>>,
+    pub(super) containers: HashMap<ContainerId, Box<Container>>,
     pub(super) images: BTreeMap<String, ImageStatus>,
     pub(super) scripts: HashMap<String, Script>,
     pub(super) cidrs: Vec<IpNet>,
     /// When the node began, and the CPU time of containers that have ended since.
     since: Timestamp,
     spent: u64,
+    /// For the tags of sandboxes, and for those of containers.
+    models: (Model, Model),
     next_id: u64,
     next_address: u128,
 }
@@ -46,6 +49,7 @@ impl State {
             cidrs,
             since,
             spent: 0,
+            models: Default::default(),
             next_id: 0,
             next_address: 0,
         }
@@ -69,8 +73,8 @@ impl State {
             ips,
             ..SandboxStatus::default()
         };
-        self.sandboxes
-            .insert(id.clone(), Sandbox { status, tags: Tags::new(&config.labels, &config.annotations) });
+        let tags = Tags::new(&config.labels, &config.annotations, &self.models.0);
+        self.sandboxes.insert(id.clone(), Box::new(Sandbox { status, tags }));
         Ok(id)
     }
 
@@ -143,8 +147,9 @@ impl State {
         let load = Load::of(config, sandbox_config);
         let resources = config.linux.resources.clone();
         let cdi_devices = config.cdi_devices.clone();
-        let tags = Tags::new(&config.labels, &config.annotations);
-        self.containers.insert(id.clone(), Container { status, tags, pod_uid, resources, cdi_devices, load });
+        let tags = Tags::new(&config.labels, &config.annotations, &self.models.1);
+        let container = Container { status, tags, pod_uid, resources, cdi_devices, load };
+        self.containers.insert(id.clone(), Box::new(container));
         Ok(id)
     }
 
@@ -157,11 +162,11 @@ impl State {
             (Marks::of(&filter.labels), ContainerFilter { labels: BTreeMap::new(), ..filter.clone() });
         let likely =
             self.containers.values().filter(move |c| c.tags.may_have(marks) && rest.matches(&c.status));
-        likely.map(|c| (c, c.shown())).filter(|(_, status)| filter.matches(status))
+        likely.map(|c| (&**c, c.shown())).filter(|(_, status)| filter.matches(status))
     }
 
     pub(super) fn container(&mut self, id: &ContainerId) -> Result<&mut Container> {
-        self.containers.get_mut(id).ok_or_else(|| Error::not_found("container", &id.0))
+        self.containers.get_mut(id).map(Box::as_mut).ok_or_else(|| Error::not_found("container", &id.0))
     }
 
     /// A running container, else `Conflict`.

@@ -5,13 +5,15 @@ use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
 };
 
+use crate::packed::{Model, Packed};
+
 type Map = BTreeMap<String, String>;
 
 /// The labels and the annotations of a sandbox or of a container.
 #[derive(Debug)]
 pub(super) struct Tags {
     marks: Marks,
-    text: Box<str>,
+    packed: Option<Packed>,
 }
 
 /// Three bits for each label, by which most of those that lack one are passed over unread.
@@ -27,9 +29,8 @@ impl Marks {
 }
 
 impl Tags {
-    pub(super) fn new(labels: &Map, annotations: &Map) -> Self {
-        let text = serde_json::to_string(&(labels, annotations)).unwrap_or_default();
-        Self { marks: Marks::of(labels), text: text.as_str().into() }
+    pub(super) fn new(labels: &Map, annotations: &Map, model: &Model) -> Self {
+        Self { marks: Marks::of(labels), packed: model.pack(&(labels, annotations)) }
     }
 
     /// `false` if one of the labels that these are the marks of is not here.
@@ -39,6 +40,6 @@ impl Tags {
 
     /// Labels and annotations.
     pub(super) fn read(&self) -> (Map, Map) {
-        serde_json::from_str(&self.text).unwrap_or_default()
+        self.packed.as_ref().map(Packed::read).unwrap_or_default()
     }
 }

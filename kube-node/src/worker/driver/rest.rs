@@ -54,7 +54,7 @@ impl Worker {
         let cause = self.wait(latest, poke, until).await?;
         packed.inspect(|pod| self.unpack(pod));
         if let Cause::Done(Ok((_, Outcome::Reported(Ok(answer))))) = &cause {
-            self.await_echo(latest, answer).await;
+            Box::pin(self.await_echo(latest, answer)).await;
         }
         Some(cause)
     }
