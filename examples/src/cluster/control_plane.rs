@@ -76,6 +76,7 @@ pub(super) async fn start(
         advertise_address: flags.advertise_address(),
         advertise_port: flags.secure_port,
         service_account_key: Some(pki.service_account_key().into()),
+        pack_objects: true,
         ..kube_api::Config::default()
     };
     let (agents, roles) = (agents(&pki)?, Roles::default());

@@ -13,7 +13,7 @@ pub(super) async fn open(
     _: &mut Parts,
     progress: &mut Progress,
 ) -> Result<Arc<dyn Backend>, Failure> {
-    let config = Config { max_request_bytes: MAX_REQUEST_BYTES, ..Config::default() };
+    let config = Config { max_request_bytes: MAX_REQUEST_BYTES, pack: true, ..Config::default() };
     let (store, detail): (Arc<dyn Backend>, String) = match &flags.store {
         Store::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),
         Store::Embedded => {
