@@ -25,9 +25,9 @@ pub struct Config {
     /// Default never.
     pub lease_checkpoints: Option<Duration>,
     /// Whether values are compressed in memory 256 revisions after they were written, by a [`Packer`](crate::Packer). That costs a
-    /// few microseconds for a write and about one for each read; what is older than the history when a store is opened stays
-    /// whole. The quota, the disk and all answers are the same, but that a watcher whom a compaction overtakes up to its very
-    /// next revision is not told what that revision replaced, as in etcd. Default `false`.
+    /// few microseconds for a write, as many for each value when a store is opened, and about one for each read. The quota, the
+    /// disk and all answers are the same, but that a watcher whom a compaction overtakes up to its very next revision is not told
+    /// what that revision replaced, as in etcd. Default `false`.
     pub pack: bool,
     /// Seed of the identifiers that the store chooses for leases; `None` takes one from the system. Default `None`.
     pub seed: Option<u64>,

@@ -79,7 +79,10 @@ impl Driver {
         Ok(driver)
     }
 
-    fn with_journal(state: State, config: Config, journal: Option<Arc<Journal>>) -> Self {
+    fn with_journal(mut state: State, config: Config, journal: Option<Arc<Journal>>) -> Self {
+        if config.pack {
+            state.pack_all();
+        }
         let rng = config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed);
         let shared = Arc::new(Shared {
             state: RwLock::new(state),
@@ -177,7 +180,7 @@ impl Shared {
         woken
     }
 
-    /// Packs twice as many revisions as have become visible after `before`, which also catches up with what was loaded.
+    /// Packs twice as many revisions as have become visible after `before`, which also catches up with a snapshot that was installed.
     fn pack(&self, state: &mut State, before: Revision) {
         if self.config.pack {
             state.pack(usize::try_from(2 * (state.visible() - before)).unwrap_or(0).min(STEP));

@@ -54,7 +54,7 @@ impl History {
         ((version.revision, version.sub) == (revision, sub)).then_some((prev, version))
     }
 
-    /// Packs the version that an event made.
+    /// Packs the version that an event made, or the next that is here.
     pub(super) fn pack(&mut self, key: &Bytes, revision: Revision, sub: u32, packer: &mut Packer) {
         let at = self.count_before(revision, sub);
         if at == self.older.len() {

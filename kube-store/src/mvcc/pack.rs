@@ -20,6 +20,17 @@ impl State {
         self.pack_before(self.visible - WHOLE, budget);
     }
 
+    /// Packs what was loaded.
+    pub(crate) fn pack_all(&mut self) {
+        // Of a key's versions only the oldest can be from before the log.
+        for (key, history) in &mut self.index {
+            if history.first_revision() < self.log.first() {
+                history.pack(key, 0, 0, &mut self.packer);
+            }
+        }
+        self.pack(usize::MAX);
+    }
+
     pub(super) fn pack_before(&mut self, end: Revision, budget: usize) {
         for _ in 0..budget {
             let Some(events) = self.log.reduce(end) else { return };

@@ -64,6 +64,21 @@ fn values_that_are_alike_take_little_more_room_than_one() {
 }
 
 #[test]
+fn what_is_older_than_the_history_is_packed_when_it_is_loaded() {
+    let mut state = State::new(false);
+    for number in 0..100 {
+        state.apply(TxnRequest::of([PutRequest::new(format!("/{number}"), report(number)).into()])).unwrap();
+    }
+    state.publish(i64::MAX);
+    state.compact(state.head).unwrap();
+    state.sweep(usize::MAX);
+    let mut loaded = reloaded(&state);
+    loaded.pack_all();
+    assert!(pack(&mut loaded) < 5000);
+    assert_same(&loaded, &reloaded(&state));
+}
+
+#[test]
 fn a_model_that_fits_only_fairly_gives_way() {
     let mut state = State::new(false);
     let odd = format!("{}{}", "-".repeat(250), &report(0)[250..]);
