@@ -41,7 +41,7 @@ pub struct Config {
     /// minutes. Of events, and with `pack_objects`, a sixteenth is kept and the rest read from the store's history. Default: 8 MiB.
     pub watch_ring_bytes: usize,
     /// Whether the watch cache compresses objects that have not changed lately. One that is like others then takes a third or less, and
-    /// about a microsecond longer to read; those that are there at the start stay whole until they change. A store in the same process
+    /// about a microsecond longer to read. A store in the same process
     /// shares its bytes with the cache, so there this only saves memory together with [`kube_store::Config::pack`]. Default: no.
     pub pack_objects: bool,
     /// Changes that may wait for one watcher before it is cut. Default: 8192.

@@ -3,9 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kube_store::Revision;
+use kube_store::{Event, EventKind, KeyValue, Revision};
 
 use super::entry::Entry;
+use crate::error::{Error, Result};
 
 /// What happened to an object, as a watcher sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -63,6 +64,36 @@ pub(crate) struct Change {
 }
 
 impl Change {
+    /// The change that an event of the store is; none if it is about something that cannot be `read`.
+    pub(super) fn of(
+        event: Event,
+        revision: Revision,
+        previous: Option<Arc<Entry>>,
+        read: impl Fn(KeyValue) -> Option<Arc<Entry>>,
+    ) -> Option<Self> {
+        let put = || read(KeyValue { mod_revision: revision, ..event.kv });
+        let (kind, entry) = match (event.kind, &previous) {
+            (EventKind::Delete, last) => (ChangeKind::Deleted, Arc::new(last.as_ref()?.redated(revision))),
+            (EventKind::Put, None) => (ChangeKind::Added, put()?),
+            (EventKind::Put, Some(_)) => (ChangeKind::Modified, put()?),
+        };
+        Some(Self { revision, kind, entry, previous })
+    }
+
+    /// The same by what the store says of the object before it.
+    pub(super) fn told_by(
+        mut event: Event,
+        revision: Revision,
+        read: impl Fn(KeyValue) -> Option<Arc<Entry>>,
+    ) -> Result<Option<Self>> {
+        let is_new = event.kind == EventKind::Put && event.kv.version == 1;
+        if event.prev.is_none() && !is_new {
+            return Err(Error::Expired(format!("the store has forgotten what revision {revision} replaced")));
+        }
+        let previous = event.prev.take().and_then(&read);
+        Ok(Self::of(event, revision, previous, read))
+    }
+
     /// What somebody gets who sees it as `view`. An object that leaves a filter is reported as it was when it was last inside, with the
     /// revision of the change.
     pub(super) fn told(&self, view: ChangeKind) -> Arc<Told> {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use memchr::memmem::Finder;
 
 use super::change::{Change, ChangeKind};
 use super::entry::Entry;
@@ -27,6 +28,20 @@ impl Filter {
             && (self.labels.is_empty() || self.labels.matches(|key| entry.label(key)))
             && (self.fields.is_empty()
                 || self.fields.matches(|name| Cow::Borrowed(entry.field(&self.kind, name))))
+    }
+
+    /// Tells stored events that cannot match without reading them: `kubectl describe` asks for those of one object among all.
+    pub(crate) fn sieve(&self) -> impl Fn(&[u8]) -> bool {
+        // The fields of events are texts, and such a one stands as it is in JSON, unless letters are given by their numbers.
+        let is_plain =
+            |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte));
+        let wanted = self.fields.requirements.iter().filter(|_| self.kind.strategy.lifecycle().expires);
+        let words: Vec<_> = wanted
+            .filter(|one| one.equal && is_plain(&one.value))
+            .map(|one| Finder::new(&one.value))
+            .collect();
+        let escape = Finder::new("\\u");
+        move |stored| words.iter().all(|word| word.find(stored).is_some()) || escape.find(stored).is_some()
     }
 
     /// What a change means to somebody who only knows the objects of this filter.

@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryFutureExt};
 use kube_store::{
-    Event, EventKind, KeyValue, RangeContent, RangeRequest, RangeResponse, Revision, WatchRequest,
-    WatchResponse, WatchStream,
+    KeyValue, RangeContent, RangeRequest, RangeResponse, Revision, WatchRequest, WatchResponse, WatchStream,
 };
 use tokio::time::Instant;
 
-use super::change::{Change, ChangeKind};
+use super::change::Change;
 use super::driver::Shared;
 use super::entry::Entry;
 use crate::error::{Error, Result};
@@ -102,8 +101,7 @@ impl Shared {
         if range.revision < stream.revision() {
             stream = self.store.watch(self.watching().from_revision(range.revision + 1)).await?;
         }
-        let entries: Vec<Arc<Entry>> =
-            range.kvs.into_iter().filter_map(|kv| self.entry(kv)).map(Arc::new).collect();
+        let entries: Vec<Arc<Entry>> = range.kvs.into_iter().filter_map(|kv| self.entry(kv)).collect();
         // The revision of an empty store is 0 in some stores; the readers' "ready" is 1.
         self.state.lock().reset(range.revision.max(1), entries);
         Ok((stream, range.revision))
@@ -136,10 +134,12 @@ impl Shared {
     fn take(&self, response: WatchResponse, due: &mut bool) -> Result<()> {
         let mut state = self.state.lock();
         for event in response.events {
-            let previous = state.get(&event.kv.key).cloned();
             let change = match self.is_hollow {
-                true => self.told_by(event, response.revision)?,
-                false => self.change(event, response.revision, previous),
+                true => Change::told_by(event, response.revision, |kv| self.entry(kv))?,
+                false => {
+                    let previous = state.get(&event.kv.key).cloned();
+                    Change::of(event, response.revision, previous, |kv| self.entry(kv))
+                }
             };
             change.into_iter().for_each(|change| state.apply(change, self.ring_bytes));
         }
@@ -153,24 +153,8 @@ impl Shared {
         Ok(())
     }
 
-    /// The change that an event is; none if it is about something that cannot be read.
-    pub(super) fn change(
-        &self,
-        event: Event,
-        revision: Revision,
-        previous: Option<Arc<Entry>>,
-    ) -> Option<Change> {
-        let put = || self.entry(KeyValue { mod_revision: revision, ..event.kv });
-        let (kind, entry) = match (event.kind, &previous) {
-            (EventKind::Delete, last) => (ChangeKind::Deleted, last.as_ref()?.redated(revision)),
-            (EventKind::Put, None) => (ChangeKind::Added, put()?),
-            (EventKind::Put, Some(_)) => (ChangeKind::Modified, put()?),
-        };
-        Some(Change { revision, kind, entry: Arc::new(entry), previous })
-    }
-
-    pub(super) fn entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Entry> {
-        let entry = Entry::new(&self.kind, key.clone(), value, mod_revision);
+    fn entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Arc<Entry>> {
+        let entry = Entry::new(&self.kind, key.clone(), value, mod_revision).map(Arc::new);
         entry.inspect_err(|error| tracing::error!(?key, %error, "a stored object cannot be read")).ok()
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! Events outnumber all else and are seldom read, so their cache is hollow: it holds no objects, and lists come from the store. That one, and one
 //! that packs its objects, keeps only the latest changes and reads the others from the store ([`past`]).
+//! What is read so is shared by all who hold it at a time ([`lent`]).
 //!
 //! Objects are kept in the version that they are stored in. Whoever wants another one has them rewritten, once for all who do; where only a
 //! converter can do that, each version has a cache of its own, which follows the first ([`converted`]).
@@ -21,6 +22,7 @@ mod feed;
 mod filter;
 mod follow;
 mod history;
+mod lent;
 mod own;
 mod past;
 mod pick;

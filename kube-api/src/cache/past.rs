@@ -4,13 +4,12 @@
 mod tests;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use futures::StreamExt;
-use kube_store::{Event, EventKind, Revision, WatchRequest};
+use kube_store::{Revision, WatchRequest};
 
 use super::change::Change;
-use super::driver::{Cache, READY_WITHIN, Shared};
+use super::driver::{Cache, READY_WITHIN};
 use super::filter::Filter;
 use super::state::Start;
 use super::watcher::{Delivery, Watcher};
@@ -35,41 +34,29 @@ impl Cache {
         // A change, since the store tells of nothing else by itself. Those after the watcher's start it gets anyway.
         let last = self.0.state.lock().history.last();
         let Some(last) = last.filter(|last| *last > after) else { return Err(expired) };
-        let replay = self.0.replay(&filter, after, last);
+        let replay = self.replay(&filter, after, last);
         let mut missed = tokio::time::timeout(READY_WITHIN, replay).await.ok().flatten().ok_or(expired)?;
         missed.retain(|delivery| delivery.revision() <= watcher.revision);
         watcher.begin_with(missed);
         Ok(watcher)
     }
-}
 
-impl Shared {
     /// The changes after a revision up to `last`; `None` if the store has forgotten them or they are beyond the budget.
     async fn replay(&self, filter: &Filter, after: Revision, last: Revision) -> Option<VecDeque<Delivery>> {
-        let request = WatchRequest::prefix(self.prefix.clone()).from_revision(after + 1).with_prev();
-        let mut stream = self.store.watch(request).await.ok()?;
-        let (mut missed, mut room, mut revision) = (VecDeque::new(), self.replay_bytes, after);
+        let request = WatchRequest::prefix(self.0.prefix.clone()).from_revision(after + 1).with_prev();
+        let mut stream = self.0.store.watch(request).await.ok()?;
+        let (mut missed, mut room, mut revision) = (VecDeque::new(), self.0.replay_bytes, after);
         while revision < last {
             let response = stream.next().await?.ok()?;
             revision = response.revision;
             for event in response.events {
                 room =
                     room.checked_sub(event.prev.as_ref().unwrap_or(&event.kv).bytes().max(event.kv.bytes()))?;
-                let change = self.told_by(event, revision).ok()?;
+                let change = Change::told_by(event, revision, |kv| self.read(kv)).ok()?;
                 let told = change.and_then(|change| Some(change.told(filter.view(&change)?)));
                 missed.extend(told.map(Delivery::Change));
             }
         }
         Some(missed)
-    }
-
-    /// The change that an event is, by what the store says of the object before it.
-    pub(super) fn told_by(&self, mut event: Event, revision: Revision) -> Result<Option<Change>> {
-        let is_new = event.kind == EventKind::Put && event.kv.version == 1;
-        if event.prev.is_none() && !is_new {
-            return Err(Error::Expired(format!("the store has forgotten what revision {revision} replaced")));
-        }
-        let previous = event.prev.take().and_then(|prev| self.entry(prev)).map(Arc::new);
-        Ok(self.change(event, revision, previous))
     }
 }

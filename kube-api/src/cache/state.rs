@@ -17,6 +17,7 @@ use super::entry::Entry;
 use super::feed::Queue;
 use super::filter::Filter;
 use super::history::History;
+use super::lent::Lent;
 use super::tally::Tally;
 use super::watcher::{Delivery, Watcher};
 use crate::dated::Dated;
@@ -57,6 +58,7 @@ pub(crate) struct State {
     /// For objects whose last change is forgotten, if they are packed.
     packer: Option<Packer>,
     pub(super) history: History,
+    pub(super) lent: Lent,
     audience: Audience,
     /// How many of them wanted the last change.
     crowd: Arc<AtomicUsize>,
@@ -91,7 +93,8 @@ impl State {
     pub(super) fn reset(&mut self, revision: Revision, entries: impl IntoIterator<Item = Arc<Entry>>) {
         self.tally = Tally::default();
         let kept = entries.into_iter().inspect(|entry| self.tally.add(entry)).filter(|_| !self.is_hollow);
-        self.objects = kept.map(|entry| (entry.key.clone(), entry)).collect();
+        let mut packed = |entry: &Entry| entry.packed(self.packer.as_mut()?).map(Arc::new);
+        self.objects = kept.map(|entry| (entry.key.clone(), packed(&entry).unwrap_or(entry))).collect();
         self.cut();
         self.counts.lists += 1;
         (self.revision, self.history) = (revision, History::after(revision));
@@ -189,6 +192,7 @@ impl State {
     /// Forgets the changes that are old.
     pub(super) fn age(&mut self, now: Instant) {
         self.history.age(now, packing(&mut self.objects, &mut self.packer));
+        self.lent.sweep();
     }
 
     /// How much there is.

@@ -115,20 +115,18 @@ impl Registry {
         let wanted = if limit == 0 { usize::MAX } else { limit };
         // Nobody converts more than are wanted.
         let scan = if filter.kind.strategy.converter().is_some() { wanted.min(SCAN) } else { SCAN };
+        let may_match = filter.sieve();
         loop {
-            let range =
-                self.store.list_page(filter.prefix.clone(), after.clone(), scan, Some(revision)).await;
-            let range = range.map_err(expired)?;
-            let total = usize::try_from(range.count).unwrap_or(usize::MAX);
-            let read = self.entries(&filter.kind, range.kvs).await?;
-            for (at, (key, entry)) in read.into_iter().enumerate() {
-                after = Some(key);
-                let Some(entry) = entry else { continue };
-                if filter.matches(&entry) {
-                    entries.push(entry);
-                }
-                let rest = total.saturating_sub(at + 1);
-                if entries.len() == wanted && rest > 0 {
+            let range = self.store.list_page(filter.prefix.clone(), after, scan, Some(revision)).await;
+            let mut range = range.map_err(expired)?;
+            let mut rest = usize::try_from(range.count).unwrap_or(usize::MAX).saturating_sub(range.kvs.len());
+            after = range.kvs.last().map(|kv| kv.key.clone());
+            range.kvs.retain(|kv| may_match(&kv.value));
+            rest += range.kvs.len();
+            for entry in self.entries(&filter.kind, range.kvs).await? {
+                rest -= 1;
+                entries.extend(entry.filter(|entry| filter.matches(entry)));
+                if entries.len() == wanted {
                     return Ok(page(filter, revision, entries, rest));
                 }
             }

@@ -43,13 +43,13 @@ impl Registry {
         Box::pin(self.converted(kind, stored.into())).await.ok()?.converted
     }
 
-    /// What was read from the store as entries of a list, each with its key. There is none for what cannot be read at all: it keeps nobody from the
+    /// What was read from the store as entries of a list. There is none for what cannot be read at all: it keeps nobody from the
     /// others, and the watch cache has named it.
     pub(super) async fn entries(
         &self,
         kind: &Kind,
         mut kvs: Vec<KeyValue>,
-    ) -> Result<Vec<(Bytes, Option<Arc<Entry>>)>> {
+    ) -> Result<Vec<Option<Arc<Entry>>>> {
         if kind.strategy.converter().is_some() {
             let objects = kvs.iter().map(|kv| object::decode(&kv.value, kv.mod_revision));
             let objects = convert::read(kind, objects.collect::<Result<_>>()?, self).await?;
@@ -59,13 +59,9 @@ impl Registry {
         }
         // Most objects of a page have not changed since its revision.
         let cache = self.cache(kind).ok().filter(|cache| std::ptr::eq(&**cache.kind(), kind));
-        let entry = |KeyValue { key, value, mod_revision, .. }| {
-            let known = cache.as_ref().and_then(|cache| cache.entry(&key));
-            let known =
-                known.filter(|known| known.revision() == mod_revision && known.object().stored == value);
-            let new = || Entry::new(kind, key.clone(), value, mod_revision).ok().map(Arc::new);
-            let entry = known.or_else(new);
-            (key, entry)
+        let entry = |kv: KeyValue| match &cache {
+            Some(cache) => cache.read(kv),
+            None => Entry::new(kind, kv.key, kv.value, kv.mod_revision).ok().map(Arc::new),
         };
         Ok(kvs.into_iter().map(entry).collect())
     }

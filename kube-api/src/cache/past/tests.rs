@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kube_store::{MemoryStore, Revision, Store, StoreExt};
+use kube_store::{KeyValue, MemoryStore, Revision, Store, StoreExt};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
@@ -9,7 +9,7 @@ use crate::cache::{Cache, ChangeKind, Delivery, Filter, Start, Watcher};
 use crate::config::Config;
 use crate::error::Error;
 use crate::kinds::Kinds;
-use crate::selector::LabelSelector;
+use crate::selector::{FieldSelector, LabelSelector};
 
 /// A cache that is hollow, and one that packs.
 const FRUGAL: [(&str, bool); 2] = [("events", false), ("secrets", true)];
@@ -101,4 +101,36 @@ async fn a_hollow_cache_holds_nothing_and_a_packed_one_no_whole_bytes() {
     assert_eq!((lists[0].len(), &lists[1]), (0, &lists[2]));
     let shared = lists[1].iter().zip(&lists[2]).filter(|(a, b)| a.stored.as_ptr() == b.stored.as_ptr());
     assert!(shared.count() <= 1 && lists[1].len() > 2, "only the last change is at hand");
+}
+
+#[tokio::test(start_paused = true)]
+async fn readers_of_the_store_share_what_is_the_same() {
+    let store = Arc::new(MemoryStore::new());
+    let (hollow, _) = cache(&store, FRUGAL[0], 1).await;
+    let read = |key: &'static str, value: &str| {
+        let (key, value) = (key.into(), json!({"metadata": {"name": value}}).to_string().into());
+        hollow.read(KeyValue { key, value, mod_revision: 7, ..KeyValue::default() }).unwrap()
+    };
+    let first = read("/x/a", "a");
+    assert!(Arc::ptr_eq(&first, &read("/x/a", "a")));
+    // Of one transaction, and of a store that was restored.
+    let other = read("/x/b", "a");
+    assert!(other.key == "/x/b" && read("/x/b", "b").bytes() != other.bytes());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_events_that_cannot_match_are_passed_over() {
+    let store = Arc::new(MemoryStore::new());
+    for (kind, selector, stored, passes) in [
+        (0, "reason=Pulled", r#"{"reason":"Pulled"}"#, true),
+        (0, "reason=Pulled", r#"{"reason":"Pull\u0065d"}"#, true),
+        (0, "reason=Pulled,type=Normal", r#"{"reason":"Pulled"}"#, false),
+        (0, "reason!=Pulled,type=", "{}", true),
+        (0, "reason=a/b", r#"{"reason":"a\/b"}"#, true),
+        (1, "type=Opaque", "{}", true),
+    ] {
+        let fields = FieldSelector::parse(selector).unwrap();
+        let filter = Filter { fields, ..cache(&store, FRUGAL[kind], 1).await.1 };
+        assert_eq!(filter.sieve()(stored.as_bytes()), passes, "{selector} {stored}");
+    }
 }
