@@ -28,7 +28,12 @@ impl Clock {
 
     /// The time now.
     pub fn now(&self) -> Timestamp {
-        let passed = SignedDuration::try_from(self.since.elapsed()).unwrap_or(SignedDuration::MAX);
+        self.at(Instant::now())
+    }
+
+    /// What it shows at a moment of tokio's clock.
+    pub(crate) fn at(&self, moment: Instant) -> Timestamp {
+        let passed = SignedDuration::try_from(moment - self.since).unwrap_or(SignedDuration::MAX);
         self.wall.checked_add(passed).unwrap_or(Timestamp::MAX)
     }
 

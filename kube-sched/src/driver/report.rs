@@ -52,14 +52,14 @@ impl std::fmt::Debug for ClientHandle {
 
 impl Reporter {
     /// Writes until the sender of reports is gone and the outbox closed and empty, or `abort` fires.
-    pub(super) async fn run(self, reports: mpsc::Receiver<Report>, abort: CancellationToken) {
+    pub(super) async fn run(self, reports: mpsc::Receiver<(Report, Instant)>, abort: CancellationToken) {
         let recorder = Arc::new(self);
         let writer = Arc::clone(&recorder);
         let outbox = Arc::clone(&recorder.outbox);
         let duties = stream::unfold(outbox, |outbox| async move { Some((outbox.next().await?, outbox)) });
-        let recording = incoming(reports).for_each_concurrent(CONCURRENCY, move |report| {
+        let recording = incoming(reports).for_each_concurrent(CONCURRENCY, move |(report, at)| {
             let recorder = Arc::clone(&recorder);
-            async move { recorder.record(report).await }
+            async move { recorder.record(report, at).await }
         });
         let writing = duties.for_each_concurrent(CONCURRENCY, move |duty| {
             let writer = Arc::clone(&writer);
@@ -68,14 +68,15 @@ impl Reporter {
         abort.run_until_cancelled(future::join(recording, writing)).await;
     }
 
-    async fn record(&self, report: Report) {
+    async fn record(&self, report: Report, at: Instant) {
         match report {
             Report::Scheduled { pod, node } => {
                 let note = format!("Successfully assigned {} to {node}", pod.key);
-                self.event(&pod, None, (Severity::Normal, "Scheduled", "Binding"), note).await;
+                self.event(&pod, None, (Severity::Normal, "Scheduled", "Binding"), note, at).await;
             }
             Report::Refused { pod, message } => {
-                self.event(&pod, None, (Severity::Warning, "FailedScheduling", "Scheduling"), message).await;
+                self.event(&pod, None, (Severity::Warning, "FailedScheduling", "Scheduling"), message, at)
+                    .await;
             }
         }
     }
@@ -109,10 +110,12 @@ impl Reporter {
         related: Option<&PodInfo>,
         (severity, reason, action): (Severity, &'static str, &'static str),
         note: String,
+        at: Instant,
     ) {
         let component = pod.scheduler_name().to_owned();
         let mut happening = Happening::new(component, reference(pod), severity, reason, note);
         happening.related = related.map(reference);
+        happening.at = Some(at);
         happening.action = action.into();
         happening.instance = self.instance.clone().into();
         if let Err(error) = self.events.write(&happening).await {
@@ -175,7 +178,8 @@ impl Reporter {
 
     async fn preempted(&self, victim: &PodInfo, by: &PodInfo, node: &str) {
         let note = format!("Preempted by pod {} on node {node}", by.uid);
-        self.event(victim, Some(by), (Severity::Normal, "Preempted", "Preempting"), note).await;
+        self.event(victim, Some(by), (Severity::Normal, "Preempted", "Preempting"), note, Instant::now())
+            .await;
     }
 
     /// Takes a claim's devices away, unless somebody has changed it since.
@@ -210,7 +214,7 @@ fn may_succeed_later(error: &kube::Error) -> bool {
     }
 }
 
-fn incoming(mut reports: mpsc::Receiver<Report>) -> impl futures::Stream<Item = Report> {
+fn incoming<T>(mut reports: mpsc::Receiver<T>) -> impl futures::Stream<Item = T> {
     stream::poll_fn(move |cx| reports.poll_recv(cx))
 }
 

@@ -109,7 +109,7 @@ struct Loop<'a> {
     max_bindings: usize,
     watches: Watches,
     bindings: JoinSet<Bound>,
-    reports: mpsc::Sender<Report>,
+    reports: mpsc::Sender<(Report, Instant)>,
     outbox: Arc<Outbox>,
     metrics: Metrics,
     waiting: WaitingPods,
@@ -123,7 +123,7 @@ struct Loop<'a> {
 }
 
 impl<'a> Loop<'a> {
-    fn new(scheduler: &'a Scheduler, reports: mpsc::Sender<Report>, outbox: Arc<Outbox>) -> Self {
+    fn new(scheduler: &'a Scheduler, reports: mpsc::Sender<(Report, Instant)>, outbox: Arc<Outbox>) -> Self {
         let client = scheduler.client.0.clone();
         Self {
             core: Core::new(&scheduler.config),
@@ -348,7 +348,7 @@ impl<'a> Loop<'a> {
 
     /// Hands an event over without waiting.
     fn report(&self, report: Report) {
-        if self.reports.try_send(report).is_err() {
+        if self.reports.try_send((report, Instant::now())).is_err() {
             tracing::debug!("too many events, dropping one");
         }
     }

@@ -9,6 +9,7 @@ use kube::api::{Patch, PatchParams, PostParams};
 use kube::core::Request;
 use parking_lot::Mutex;
 use std::fmt;
+use tokio::time::Instant;
 
 /// Writes events, and remembers them to count repetitions. Many may write at once.
 pub struct EventLog {
@@ -48,7 +49,8 @@ impl EventLog {
 
     /// Decides how an event is written; nothing for one that is not.
     pub(super) fn note(&self, happening: &Happening) -> Option<Entry> {
-        let (mut memory, now) = (self.memory.lock(), self.clock.now());
+        let (mut memory, now) =
+            (self.memory.lock(), self.clock.at(happening.at.unwrap_or_else(Instant::now)));
         match self.form {
             Form::Counted => memory.count(happening, now),
             Form::Series => Some(memory.count_in_series(happening, now)),

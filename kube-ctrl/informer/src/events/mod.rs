@@ -17,6 +17,7 @@ mod tests;
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use std::borrow::Cow;
+use tokio::time::Instant;
 
 pub use log::EventLog;
 pub use recorder::{EventWriter, Recorder};
@@ -41,6 +42,8 @@ pub struct Happening {
     pub component: Cow<'static, str>,
     /// Which one of them, such as the node's name; empty where there is one only.
     pub instance: Cow<'static, str>,
+    /// When it happened, if that is not when it is recorded or written.
+    pub at: Option<Instant>,
 }
 
 /// An event's type.
@@ -80,6 +83,7 @@ impl Happening {
             message: message.into(),
             component: component.into(),
             instance: Cow::Borrowed(""),
+            at: None,
         }
     }
 

@@ -5,6 +5,7 @@ use crate::{Clock, seed_for};
 use kube::Client;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Events waiting to be written; more are dropped, as events are advice and must never hold up work.
@@ -41,6 +42,7 @@ impl Recorder {
 
     /// Records an event.
     pub fn record(&self, mut happening: Happening) {
+        happening.at.get_or_insert_with(Instant::now);
         happening.message.truncate(happening.message.floor_char_boundary(MAX_MESSAGE));
         if let Err(error) = self.sender.try_send(Box::new(happening)) {
             tracing::debug!(%error, "dropped an event");

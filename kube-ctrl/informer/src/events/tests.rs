@@ -140,3 +140,16 @@ async fn a_silent_server_does_not_hold_up_the_end() {
     writer.run(shutdown).await;
     assert_eq!(begun.elapsed().as_secs(), 5);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_event_that_had_to_wait_tells_when_it_happened() {
+    let ((client, asked), clock) = (forgetful(), Clock::starting_at(at(1)));
+    let (recorder, writer) = Recorder::new(client, clock);
+    (0..2).for_each(|_| recorder.record(happening("no")));
+    drop(recorder);
+    tokio::time::advance(std::time::Duration::from_secs(60)).await;
+    writer.run(CancellationToken::new()).await;
+    // A name is made of the time.
+    let name = Memory::default().count(&happening("no"), at(1)).unwrap().name;
+    assert_eq!(asked.lock()[1], format!("PATCH /api/v1/namespaces/ns/events/{name} 2"));
+}
