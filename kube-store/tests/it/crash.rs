@@ -33,7 +33,9 @@ async fn child() {
                 if lies {
                     tell(store.revision().await.unwrap() + 1);
                 }
-                let revision = store.put(key.clone(), key.clone()).await.unwrap();
+                // A liar is one write behind, so that it owes one whenever it is killed.
+                let done = format!("/{round}/{client}/{}", n.wrapping_sub(lies.into()));
+                let revision = store.put(done.clone(), done).await.unwrap();
                 if !lies {
                     tell(revision);
                 }
