@@ -87,10 +87,10 @@ impl Change {
         read: impl Fn(KeyValue) -> Option<Arc<Entry>>,
     ) -> Result<Option<Self>> {
         let is_new = event.kind == EventKind::Put && event.kv.version == 1;
-        if event.prev.is_none() && !is_new {
-            return Err(Error::Expired(format!("the store has forgotten what revision {revision} replaced")));
-        }
         let previous = event.prev.take().and_then(&read);
+        if previous.is_none() && !is_new {
+            return Err(Error::Expired(format!("what revision {revision} replaced is gone or unreadable")));
+        }
         Ok(Self::of(event, revision, previous, read))
     }
 

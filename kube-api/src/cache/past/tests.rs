@@ -134,3 +134,15 @@ async fn only_events_that_cannot_match_are_passed_over() {
         assert_eq!(filter.sieve()(stored.as_bytes()), passes, "{selector} {stored}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn whoever_knew_an_event_that_was_spoilt_and_deleted_has_to_list_again() {
+    let store = Arc::new(MemoryStore::new());
+    let (hollow, some) = cache(&store, FRUGAL[0], 64 << 10).await;
+    let known = store.put("/x/a", r#"{"metadata":{"labels":{"a":""}}}"#).await.unwrap();
+    store.put("/x/a", "spoilt").await.unwrap();
+    store.delete("/x/a").await.unwrap();
+    hollow.wait_fresh().await.unwrap();
+    assert_eq!(hollow.sizes().objects, 0);
+    assert!(matches!(hollow.watch_after(some, known, false).await, Err(Error::Expired(_))));
+}
