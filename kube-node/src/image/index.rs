@@ -59,6 +59,8 @@ impl Index {
                 known.digests.extend(image.digests);
                 known.imported |= image.imported;
                 known.layers = image.layers;
+                // An earlier version has kept fewer fields of it.
+                known.config = image.config;
             }
             None => self.images.push(image),
         }

@@ -36,6 +36,9 @@ pub struct ImageConfig {
     /// Documentation of ports, as in `8080/tcp`.
     #[serde(deserialize_with = "nullable")]
     pub exposed_ports: BTreeMap<String, serde_json::Value>,
+    /// The paths that the image declares with `VOLUME`, as keys, spelled as in the image; the values mean nothing.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<String, serde_json::Value>,
 }
 
 fn nullable<'de, D: serde::Deserializer<'de>, T: Default + Deserialize<'de>>(

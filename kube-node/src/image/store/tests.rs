@@ -24,7 +24,7 @@ fn layer(name: &str, content: &str) -> Vec<u8> {
 }
 
 fn config(layer: &[u8]) -> Vec<u8> {
-    let config = json!({"config": {"Cmd": ["run"], "Env": null}, "rootfs": {"type": "layers", "diff_ids": [digest(layer)]}});
+    let config = json!({"config": {"Cmd": ["run"], "Env": null, "Volumes": {"/data": {}}}, "rootfs": {"type": "layers", "diff_ids": [digest(layer)]}});
     config.to_string().into_bytes()
 }
 
@@ -69,6 +69,7 @@ async fn layouts_and_archives_in_the_images_folder_are_imported_at_start() {
     assert_eq!(file_of(&store, &two, "two"), "2");
     assert_eq!(store.get(&two.id).as_ref(), Some(&two));
     let again = ImageStore::open(data.path()).await.unwrap();
+    assert!(again.get(&two.id).unwrap().config.volumes.keys().eq(["/data"]));
     let list = again.list().await.unwrap();
     assert!(list.len() == 2 && list.iter().all(|image| image.pinned), "{list:?}");
 }
