@@ -1,0 +1,87 @@
+//! A connection, however it was made.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::{fmt, io};
+
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+trait Io: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Io for T {}
+
+/// A connection: direct or through a proxy, with TLS or without. In a `TokioIo` it is what a connector of hyper's client returns.
+pub struct Stream {
+    io: Box<dyn Io>,
+    /// Whether an HTTP proxy reads the requests.
+    is_forwarding: bool,
+}
+
+impl Stream {
+    /// A direct TCP connection. It has no deadline of its own.
+    ///
+    /// # Errors
+    /// If the name is not found, or none of its addresses answers.
+    pub async fn connect(host: &str, port: u16) -> io::Result<Self> {
+        let stream = TcpStream::connect((host.trim_matches(['[', ']']), port)).await?;
+        stream.set_nodelay(true)?;
+        Ok(Self { io: Box::new(stream), is_forwarding: false })
+    }
+
+    /// TLS with the server `host` over this connection.
+    ///
+    /// # Errors
+    /// If the handshake fails.
+    pub async fn secure(self, host: &str, config: Arc<ClientConfig>) -> io::Result<Self> {
+        let name =
+            ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
+        let stream = TlsConnector::from(config).connect(name, self.io).await?;
+        Ok(Self { io: Box::new(stream), is_forwarding: false })
+    }
+
+    pub(crate) fn forwarding(self) -> Self {
+        Self { is_forwarding: true, ..self }
+    }
+}
+
+impl fmt::Debug for Stream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stream").finish_non_exhaustive()
+    }
+}
+
+impl Connection for Stream {
+    fn connected(&self) -> Connected {
+        Connected::new().proxy(self.is_forwarding)
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.get_mut().io).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.get_mut().io).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.get_mut().io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.get_mut().io).poll_shutdown(cx)
+    }
+}
