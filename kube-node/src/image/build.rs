@@ -59,7 +59,6 @@ impl ImageStore {
     /// # Errors
     /// When a file is missing or the layer cannot be written.
     pub async fn build(&self, name: &str, files: Vec<ImageFile>, config: ImageConfig) -> Result<String> {
-        let _alone = self.lock_unpacking().await;
         let (store, name) = (self.clone(), normalize(name));
         blocking(move || store.build_now(name, &files, config)).await
     }
@@ -68,8 +67,10 @@ impl ImageStore {
         let doing = || format!("build image {name}");
         let fingerprint = fingerprint(files).map_err(Error::io(doing()))?;
         let layer = digest_text(&Sha256::digest(fingerprint.as_bytes()));
-        let size = if let Some(size) = self.layer_size(&layer) {
-            size
+        let lease = self.lease(&layer);
+        let _making = lease.blocking_lock();
+        let size = if self.layer_dir(&layer).is_dir() {
+            self.recover_layer(&layer)
         } else {
             let folder = self.tmp("build");
             let size = lay_out(&folder, files);
@@ -87,7 +88,7 @@ impl ImageStore {
             config,
             ..Image::default()
         };
-        self.add(image, None)?;
+        self.add(image)?;
         Ok(id)
     }
 }

@@ -51,7 +51,10 @@ impl Index {
     /// Adds an image, or further names of one. A name leads to one image only: others lose it.
     pub(super) fn add(&mut self, image: Image) {
         for other in &mut self.images {
+            let had_tags = !other.tags.is_empty();
             other.tags.retain(|tag| !image.tags.contains(tag));
+            // What a newer import has replaced is garbage, also if it still has a digest.
+            other.imported &= !(had_tags && other.tags.is_empty()) || other.id == image.id;
         }
         match self.images.iter_mut().find(|known| known.id == image.id) {
             Some(known) => {

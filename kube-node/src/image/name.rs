@@ -24,12 +24,17 @@ pub fn normalize(name: &str) -> String {
 }
 
 /// The name without tag and digest.
-pub(super) fn repository(normalized: &str) -> &str {
+pub(crate) fn repository(normalized: &str) -> &str {
     let rest = normalized.split_once('@').map_or(normalized, |(rest, _)| rest);
     match rest.rsplit_once(':') {
         Some((repository, tag)) if !tag.contains('/') => repository,
         _ => rest,
     }
+}
+
+/// The name of an image that was pulled as `name` and has this manifest digest.
+pub(super) fn digest_name(name: &str, digest: &str) -> String {
+    format!("{}@{digest}", repository(name))
 }
 
 fn complete(repository: &str) -> String {

@@ -1,95 +1,154 @@
 //! Images from registries.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::{StreamExt, TryStreamExt};
+use futures::future::BoxFuture;
 
-use super::document::{Document, MAX_DOCUMENT};
-use super::import::{Parts, digest_name};
-use super::registry::{Fault, Reference, Repository, Resolved};
+use super::document::Document;
+use super::garbage::KEEP_DOWNLOADS;
+use super::name::digest_name;
+use super::progress::{Meter, Progress};
+use super::registry::{Download, Fault, Reference, Resolved, Sources};
+use super::stack::{Extractor, Origin, Staged};
 use super::store::{ImageStore, blocking};
 use crate::seam::RegistryAuth;
 use crate::{Error, Result};
 
-/// Blobs of one image fetched at the same time.
-const PARALLEL: usize = 3;
+/// The pulls of one manifest: one works, the others watch.
+#[derive(Debug, Default)]
+pub(super) struct Pull {
+    working: tokio::sync::Mutex<()>,
+    progress: Progress,
+}
+
+/// A file in `downloads/`. It outlives a pull that fails, so that the next one resumes.
+#[derive(Debug)]
+pub(super) struct Blob {
+    path: PathBuf,
+    writing: tokio::sync::Mutex<()>,
+    meter: Meter,
+    is_extracted: AtomicBool,
+}
+
+impl Drop for Blob {
+    fn drop(&mut self) {
+        if *self.is_extracted.get_mut() {
+            let _pruned_later = std::fs::remove_file(&self.path);
+        }
+    }
+}
 
 impl ImageStore {
+    /// Everybody asks the registry with their own credentials before they share another's work.
     pub(super) async fn pull_from_registry(&self, name: &str, auth: Option<&RegistryAuth>) -> Result<String> {
         let reference = Reference::parse(name)?;
-        let repository = self.registries().repository(&reference, auth);
-        let resolved = repository.resolve().await.map_err(|fault| fault.explain(name))?;
+        let sources =
+            self.registries().sources(&reference, auth).await.map_err(|fault| fault.explain(name))?;
+        let resolved = sources.resolve().await.map_err(|fault| fault.explain(name))?;
         let by_digest = digest_name(name, &resolved.digest);
+        let pull = self.pulls().hold(&by_digest, Pull::default);
+        pull.progress.announce();
+        let _working = pull.working.lock().await;
         if let Some(image) = self.get(&by_digest)
             && self.tag(&image, tag_of(name)).await?
         {
             return Ok(image.id);
         }
-        let folder = Folder(self.tmp("pull"));
-        let made = tokio::fs::create_dir(&folder.0).await;
-        made.map_err(Error::io(format!("create {}", folder.0.display())))?;
-        let parts = fetch(&repository, resolved, &folder.0).await;
-        let parts = parts.map_err(|fault| fault.explain(name))?;
-        self.keep(name.to_owned(), by_digest, parts).await
+        pull.progress.clear();
+        self.fetch(name, by_digest, (&sources, resolved), &pull.progress).await
     }
 
-    async fn keep(&self, name: String, by_digest: String, parts: Parts) -> Result<String> {
-        let _alone = self.lock_unpacking().await;
+    async fn fetch(
+        &self,
+        name: &str,
+        by_digest: String,
+        (sources, resolved): (&Sources<'_>, Resolved),
+        progress: &Progress,
+    ) -> Result<String> {
+        let (manifest, config) = sources.describe(resolved).await.map_err(|fault| fault.explain(name))?;
+        let mut origins: Vec<Box<dyn Origin + '_>> = Vec::new();
+        for layer in &manifest.layers {
+            let file = Download::file_name(layer).map_err(|fault| fault.explain(name))?;
+            let blob = self.blobs().hold(&file, || Blob::at(self.downloads_dir().join(&file)));
+            origins.push(Box::new(Remote { name, sources, layer, blob }));
+        }
+        let (mut image, leases) =
+            self.stack(&config, origins, progress).await.map_err(|error| explain(name, error))?;
+        (image.tags, image.digests) = (tag_of(name), [by_digest].into());
         let store = self.clone();
         blocking(move || {
-            let unpacked = store.unpack_parts(&parts);
-            let mut image = unpacked.map_err(|error| Error::Failed(format!("{name}: {error}")))?;
-            image.tags = tag_of(&name);
-            image.digests = [by_digest].into();
-            let id = image.id.clone();
-            store.add(image, None).map(|()| id)
+            let (id, _until_added) = (image.id.clone(), leases);
+            store.prune_downloads(KEEP_DOWNLOADS);
+            store.add(image).map(|()| id)
         })
         .await
     }
 }
 
-/// A folder that goes with its owner, also when a pull is given up halfway.
-struct Folder(PathBuf);
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        // What cannot be removed now is removed when the store is opened the next time.
-        let _left = std::fs::remove_dir_all(&self.0);
+impl Blob {
+    fn at(path: PathBuf) -> Self {
+        Self { path, writing: Default::default(), meter: Meter::default(), is_extracted: false.into() }
     }
 }
 
-/// Fetches the parts of an image into a folder.
-async fn fetch(
-    repository: &Repository<'_>,
-    resolved: Resolved,
-    folder: &Path,
-) -> std::result::Result<Parts, Fault> {
-    let manifest = repository.manifest(resolved).await?;
-    let none = || Fault::Content("the manifest names no configuration".to_owned());
-    let config = manifest.config.as_deref().ok_or_else(none)?;
-    if config.size.is_some_and(|size| size > MAX_DOCUMENT) {
-        return Err(Fault::Content(format!("the configuration is larger than {MAX_DOCUMENT} bytes")));
+/// A layer in a registry.
+struct Remote<'a> {
+    name: &'a str,
+    sources: &'a Sources<'a>,
+    layer: &'a Document,
+    blob: Arc<Blob>,
+}
+
+impl Remote<'_> {
+    /// Extracts the blob while it arrives.
+    async fn attempt(&self, extractor: &Extractor<'_>) -> std::result::Result<Staged, Fault> {
+        let (mut download, arriving) =
+            Download::open(self.layer, &self.blob.path, self.blob.meter.clone()).await?;
+        let fetch = async move {
+            self.sources.blob(&mut download).await?;
+            download.verify()
+        };
+        let (fetched, extracted) = tokio::join!(fetch, extractor.extract(arriving));
+        fetched.and(extracted.map_err(Fault::Local))
     }
-    let fetch = async |number: usize, blob: Document| {
-        let path = folder.join(number.to_string());
-        repository.blob(&blob, &path).await?;
-        Ok::<_, Fault>(path)
-    };
-    let blobs: Vec<Document> = std::iter::once(config).chain(&manifest.layers).cloned().collect();
-    let fetches = blobs.into_iter().enumerate().map(|(number, blob)| fetch(number, blob));
-    let fetches = futures::stream::iter(fetches);
-    let mut layers: Vec<PathBuf> = fetches.buffered(PARALLEL).try_collect().await?;
-    let path = layers.remove(0);
-    let config = tokio::fs::read(&path).await;
-    let config =
-        config.map_err(|error| Fault::Local(Error::io(format!("read {}", path.display()))(error)))?;
-    // The client has compared everything with its digest.
-    let digests = vec![None; layers.len()];
-    Ok(Parts { config, layers, digests })
+}
+
+impl Origin for Remote<'_> {
+    fn expect(&self, progress: &Progress) {
+        progress.add(self.blob.meter.clone(), self.layer.size.unwrap_or_default());
+    }
+
+    fn extract<'a>(&'a self, extractor: &'a Extractor<'a>) -> BoxFuture<'a, Result<Staged>> {
+        Box::pin(async move {
+            let _writing = self.blob.writing.lock().await;
+            let _turn = extractor.turn().await;
+            let is_resumed = self.blob.path.exists();
+            let mut staged = self.attempt(extractor).await;
+            // What was kept has turned out wrong, and is gone: a power cut may have damaged it.
+            if staged.is_err() && is_resumed && !self.blob.path.exists() {
+                staged = self.attempt(extractor).await;
+            }
+            self.blob.is_extracted.fetch_or(staged.is_ok(), Ordering::Relaxed);
+            staged.map_err(|fault| fault.explain(self.name))
+        })
+    }
+}
+
+/// Names the image in an error that does not.
+fn explain(name: &str, error: Error) -> Error {
+    match error.to_string() {
+        text if text.contains(name) => error,
+        text => Fault::Content(text).explain(name),
+    }
 }
 
 /// The name as a tag, unless it names a digest.
 fn tag_of(name: &str) -> BTreeSet<String> {
     if name.contains('@') { BTreeSet::new() } else { [name.to_owned()].into() }
 }
+
+#[cfg(test)]
+mod tests;

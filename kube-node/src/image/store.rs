@@ -7,10 +7,16 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::sync::{Semaphore, watch};
 
+use super::folder::ImportFolder;
+use super::garbage::{KEEP_DOWNLOADS, measure};
 use super::index::Index;
+use super::keyed::Keyed;
 use super::name::{normalize, repository};
-use super::registry::{Limits, RegistryClient, Roots};
+use super::pull::{Blob, Pull};
+use super::registry::{RegistryAccess, RegistryClient};
+use super::stack::{Lease, PARALLEL_IN_ALL};
 use crate::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
 use crate::{Error, Result, files};
 
@@ -94,27 +100,46 @@ struct Shared {
     index: Mutex<Index>,
     /// Whoever changes the list holds this while the disk works, so that readers of the list do not wait for it.
     changing: Mutex<()>,
-    /// One image is unpacked at a time: the disk is the limit.
-    unpacking: tokio::sync::Mutex<()>,
     registries: RegistryClient,
+    /// By the names of the layers' folders.
+    leases: Keyed<tokio::sync::Mutex<()>>,
+    /// By the names of their files.
+    blobs: Keyed<Blob>,
+    /// By the images' names with digest.
+    pulls: Keyed<Pull>,
+    permits: Semaphore,
+    /// How many rounds of imports from `images/` are under way. Also sent when the list changes.
+    imports: watch::Sender<usize>,
+}
+
+/// A round of imports, for as long as it lives.
+pub(super) struct Importing(ImageStore);
+
+impl Drop for Importing {
+    fn drop(&mut self) {
+        self.0.shared.imports.send_modify(|rounds| *rounds -= 1);
+    }
 }
 
 impl ImageStore {
     /// Opens the store below `data`: layers in `layers/`, the list of images in `images.json`. Then imports what lies in `images/` and
     /// has changed since the last time: OCI layout folders and archives (`.tar`) of them or of `docker save`. A file that cannot be
-    /// imported is reported in the log and does not keep the store from opening.
+    /// imported is reported in the log and does not keep the store from opening. [`ImportFolder`] imports in the background instead.
     ///
     /// # Errors
     /// When the folders cannot be made or the list of images cannot be read. A damaged list is put aside and made again.
     pub async fn open(data: &Path) -> Result<Self> {
         let dir = data.to_owned();
-        let store = blocking(move || Self::load(dir)).await?;
-        store.import_all().await;
+        let store = blocking(move || Self::restore(dir)).await?;
+        match ImportFolder::claim(data) {
+            Ok(folder) => folder.import_once(&store).await,
+            Err(error) => tracing::debug!(%error, "images are not imported at once"),
+        }
         Ok(store)
     }
 
-    fn load(dir: PathBuf) -> Result<Self> {
-        for folder in ["layers", "images", "tmp"] {
+    fn restore(dir: PathBuf) -> Result<Self> {
+        for folder in ["layers", "images", "downloads", "tmp"] {
             let path = dir.join(folder);
             std::fs::create_dir_all(&path).map_err(Error::io(format!("create {}", path.display())))?;
         }
@@ -123,23 +148,49 @@ impl ImageStore {
             let _left = std::fs::remove_dir_all(entry.path()).or_else(|_| std::fs::remove_file(entry.path()));
         }
         let index = Index::load(&dir).map_err(Error::io(format!("read the images in {}", dir.display())))?;
-        Ok(Self {
-            shared: Arc::new(Shared {
-                dir,
-                index: Mutex::new(index),
-                changing: Mutex::default(),
-                unpacking: tokio::sync::Mutex::default(),
-                registries: RegistryClient::new(Roots::System, Limits::default()),
-            }),
-        })
+        let shared = Shared {
+            dir,
+            index: Mutex::new(index),
+            changing: Mutex::default(),
+            registries: RegistryClient::default(),
+            leases: Keyed::default(),
+            blobs: Keyed::default(),
+            pulls: Keyed::default(),
+            permits: Semaphore::new(PARALLEL_IN_ALL),
+            imports: watch::Sender::new(0),
+        };
+        let store = Self { shared: Arc::new(shared) };
+        store.prune_downloads(KEEP_DOWNLOADS);
+        Ok(store)
+    }
+
+    /// Sets how pulls get to registries from now on.
+    pub fn set_registry_access(&self, access: RegistryAccess) {
+        *self.shared.registries.access.write() = access;
     }
 
     pub(super) fn registries(&self) -> &RegistryClient {
         &self.shared.registries
     }
 
-    pub(super) fn dir(&self) -> &Path {
-        &self.shared.dir
+    pub(super) fn leases(&self) -> &Keyed<tokio::sync::Mutex<()>> {
+        &self.shared.leases
+    }
+
+    pub(super) fn blobs(&self) -> &Keyed<Blob> {
+        &self.shared.blobs
+    }
+
+    pub(super) fn pulls(&self) -> &Keyed<Pull> {
+        &self.shared.pulls
+    }
+
+    pub(super) fn permits(&self) -> &Semaphore {
+        &self.shared.permits
+    }
+
+    pub(super) fn downloads_dir(&self) -> PathBuf {
+        self.shared.dir.join("downloads")
     }
 
     /// The folder that holds one folder per layer.
@@ -174,17 +225,50 @@ impl ImageStore {
         self.shared.dir.join("tmp").join(format!("{name}-{}", uuid::Uuid::new_v4().simple()))
     }
 
-    pub(super) async fn lock_unpacking(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.shared.unpacking.lock().await
+    pub(super) fn lease(&self, layer: &str) -> Lease {
+        self.shared.leases.hold(&Self::layer_name(layer), Default::default)
+    }
+
+    pub(super) fn importing(&self) -> Importing {
+        self.shared.imports.send_modify(|rounds| *rounds += 1);
+        Importing(self.clone())
+    }
+
+    /// As [`get`](Self::get), but waits for an image that the imports under way may bring.
+    async fn get_imported(&self, image: &str) -> Option<Image> {
+        let mut imports = self.shared.imports.subscribe();
+        loop {
+            let is_over = *imports.borrow_and_update() == 0;
+            let found = self.get(image);
+            if found.is_some() || is_over || imports.changed().await.is_err() {
+                return found;
+            }
+        }
     }
 
     pub(super) fn source(&self, path: &str) -> Option<String> {
         self.shared.index.lock().sources.get(path).cloned()
     }
 
-    pub(super) fn layer_size(&self, layer: &str) -> Option<u64> {
-        let size = self.shared.index.lock().layers.get(layer).copied()?;
-        self.layer_dir(layer).is_dir().then_some(size)
+    pub(super) fn is_layer_of_image(&self, name: &str) -> bool {
+        let index = self.shared.index.lock();
+        index
+            .images
+            .iter()
+            .flat_map(|image| &image.layers)
+            .any(|layer| layer.trim_start_matches("sha256:").starts_with(name))
+    }
+
+    /// The size of a layer that is in its place. One that an interrupted pull has left there is whole, but not listed yet. Blocks.
+    pub(super) fn recover_layer(&self, layer: &str) -> u64 {
+        let listed = self.shared.index.lock().layers.get(layer).copied();
+        listed.unwrap_or_else(|| self.list_layer(layer, measure(&self.layer_dir(layer))))
+    }
+
+    fn list_layer(&self, layer: &str, bytes: u64) -> u64 {
+        let _one = self.shared.changing.lock();
+        self.shared.index.lock().layers.insert(layer.to_owned(), bytes);
+        bytes
     }
 
     pub(super) fn layer_dir(&self, layer: &str) -> PathBuf {
@@ -194,23 +278,15 @@ impl ImageStore {
     /// Puts an unpacked layer, which must be synced, into its place.
     pub(super) fn adopt_layer(&self, unpacked: &Path, layer: &str, bytes: u64) -> Result<()> {
         let place = self.layer_dir(layer);
-        if place.is_dir() {
-            let _twice = std::fs::remove_dir_all(unpacked);
-        } else {
-            let moved = std::fs::rename(unpacked, &place).and_then(|()| files::sync_parent(&place));
-            moved.map_err(Error::io(format!("rename to {}", place.display())))?;
-        }
-        let _one = self.shared.changing.lock();
-        self.shared.index.lock().layers.insert(layer.to_owned(), bytes);
+        let moved = std::fs::rename(unpacked, &place).and_then(|()| files::sync_parent(&place));
+        moved.map_err(Error::io(format!("rename to {}", place.display())))?;
+        self.list_layer(layer, bytes);
         Ok(())
     }
 
     /// Adds an image, or further names of one. Blocks.
-    pub(super) fn add(&self, image: Image, source: Option<(String, String)>) -> Result<()> {
-        self.change(|index| {
-            index.add(image);
-            index.sources.extend(source);
-        })
+    pub(super) fn add(&self, image: Image) -> Result<()> {
+        self.change(|index| index.add(image))
     }
 
     /// Gives an image further names; false when it has been removed meanwhile. Nothing is written when it has them.
@@ -231,7 +307,7 @@ impl ImageStore {
     }
 
     /// Changes the list on disk and then here, or in neither place. Blocks.
-    fn change(&self, change: impl FnOnce(&mut Index)) -> Result<()> {
+    pub(super) fn change(&self, change: impl FnOnce(&mut Index)) -> Result<()> {
         let _one = self.shared.changing.lock();
         let before = self.shared.index.lock().clone();
         let mut index = before.clone();
@@ -239,29 +315,8 @@ impl ImageStore {
         let saved = if index == before { Ok(()) } else { index.save(&self.shared.dir, &before) };
         saved.map_err(Error::io("write the list of images"))?;
         *self.shared.index.lock() = index;
+        self.shared.imports.send_modify(|_| {});
         Ok(())
-    }
-
-    /// Removes the layers that neither an image nor `in_use` (folder names) needs.
-    ///
-    /// # Errors
-    /// When the list of images cannot be written.
-    pub async fn collect_garbage(&self, in_use: BTreeSet<String>) -> Result<()> {
-        let _quiet = self.lock_unpacking().await;
-        let store = self.clone();
-        let collect = move || {
-            let mut keep = in_use;
-            let layers =
-                |image: &Image| image.layers.iter().map(|layer| Self::layer_name(layer)).collect::<Vec<_>>();
-            keep.extend(store.shared.index.lock().images.iter().flat_map(layers));
-            for entry in std::fs::read_dir(store.layers_dir()).into_iter().flatten().flatten() {
-                if !keep.contains(&*entry.file_name().to_string_lossy()) {
-                    let _busy = std::fs::remove_dir_all(entry.path());
-                }
-            }
-            store.change(|index| index.layers.retain(|layer, _| keep.contains(&Self::layer_name(layer))))
-        };
-        blocking(collect).await
     }
 }
 
@@ -279,14 +334,14 @@ impl ImageService for ImageStore {
     }
 
     async fn status(&self, image: &str) -> Result<Option<ImageStatus>> {
-        Ok(self.get(image).map(|image| image.status()))
+        Ok(self.get_imported(image).await.map(|image| image.status()))
     }
 
     async fn pull(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<ImageRef> {
         let name = normalize(image);
         // `localhost/…` without a port is no registry: such images are imported or built here, so what is here is the newest there is.
         if repository(&name).starts_with("localhost/") {
-            let found = self.get(&name).map(|image| image.id);
+            let found = self.get_imported(&name).await.map(|image| image.id);
             return found.ok_or_else(|| Error::Failed(format!("{name}: no such image on this node")));
         }
         self.pull_from_registry(&name, auth).await

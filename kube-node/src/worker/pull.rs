@@ -1,13 +1,21 @@
 //! Getting a container's image onto the node.
 
 mod keyring;
+mod plugins;
+
+use std::{pin::pin, time::Duration};
 
 use super::{ops::Subject, start::StartError};
 use crate::{
     events::Level,
+    image::progress::Observer,
     pod::spec::{PodContainer, pod_ref, spec_of},
     seam::{ImageService, ImageStatus, RegistryAuth},
 };
+
+/// When a pull first reports its progress. Each pause is twice the last, since only so many events of a pod are written.
+const FIRST_REPORT: Duration = Duration::from_secs(3);
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 
 /// Makes sure that the image is there, by the container's pull policy.
 pub(super) async fn ensure(subject: &Subject, container: &PodContainer) -> Result<ImageStatus, StartError> {
@@ -55,8 +63,11 @@ async fn pull(subject: &Subject, container: &PodContainer, image: &str) -> Resul
     };
     say(Level::Normal, "Pulling", format!("Pulling image {image:?}"));
     let began = tokio::time::Instant::now();
-    let auths = credentials(subject, image).await;
-    match fetch(&*images, image, &auths).await {
+    let mut auths = credentials(subject, image).await;
+    auths.extend(Box::pin(plugins::credentials(subject, image)).await);
+    let report =
+        |progress| say(Level::Normal, "PullProgress", format!("Pulling image {image:?}: {progress}"));
+    match reporting(fetch(&*images, image, &auths), report).await {
         Ok(status) => {
             let took = format!("{:.3}s", began.elapsed().as_secs_f64());
             let text = format!(
@@ -70,6 +81,22 @@ async fn pull(subject: &Subject, container: &PodContainer, image: &str) -> Resul
             say(Level::Warning, "Failed", format!("Failed to pull image {image:?}: {error}"));
             Err(StartError::image("ErrImagePull", error, image))
         }
+    }
+}
+
+/// Tells now and then how far a pull is, if its runtime knows.
+async fn reporting<T>(pull: impl Future<Output = T>, mut report: impl FnMut(String)) -> T {
+    let (observer, mut pause) = (Observer::default(), FIRST_REPORT);
+    let mut pull = pin!(observer.observe(pull));
+    loop {
+        if let Ok(pulled) = tokio::time::timeout(pause, &mut pull).await {
+            return pulled;
+        }
+        if let (done, all @ 1..) = observer.bytes() {
+            let (done, all) = (done as f64 / 1e6, all as f64 / 1e6);
+            report(format!("{done:.1} of {all:.1} MB ({:.0}%)", (done / all * 100.0).floor()));
+        }
+        pause = (pause * 2).min(LONGEST_PAUSE);
     }
 }
 

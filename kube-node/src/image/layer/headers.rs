@@ -18,12 +18,15 @@ pub(super) struct Headers {
     position: usize,
     /// What was read since the last entry's content; `None` while content is read.
     noted: Option<Vec<u8>>,
+    /// Where the padding of the last entry's content ends.
+    padded: usize,
 }
 
 impl Headers {
     /// What follows are headers.
     pub(super) fn begin(&mut self) {
         self.noted = Some(Vec::new());
+        self.padded = self.position.next_multiple_of(BLOCK);
     }
 
     /// What follows is content. Returns the records of the extended header (POSIX.1-2001, `pax`) that came before it, if there was one.
@@ -70,8 +73,13 @@ pub(super) struct Noting<R> {
 
 impl<R: Read> Read for Noting<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let n = self.inner.read(buffer)?;
+        let mut n = self.inner.read(buffer)?;
         let mut headers = self.headers.borrow_mut();
+        // Some tools end an archive with its last byte of content, which Go's library takes.
+        if n == 0 {
+            n = headers.padded.saturating_sub(headers.position).min(buffer.len());
+            buffer[..n].fill(0);
+        }
         headers.position += n;
         if let Some(noted) = &mut headers.noted {
             noted.extend_from_slice(buffer.get(..n).unwrap_or_default());

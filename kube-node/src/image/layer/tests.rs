@@ -1,9 +1,17 @@
+mod odd;
+
 use std::io::Write;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 
 use sha2::{Digest, Sha256};
+use tar::EntryType;
 
 use super::*;
+
+/// Both steps.
+fn unpack(archive: &[u8], target: &Path, beneath: &[PathBuf]) -> io::Result<Extracted> {
+    extract(archive, target).and_then(|extracted| extracted.lay_on(target, beneath).map(|()| extracted))
+}
 
 struct Tar(tar::Builder<Vec<u8>>);
 
@@ -67,7 +75,7 @@ impl Tar {
     }
 
     /// Unpacks into `layer/` of a fresh folder.
-    fn unpack(self) -> (tempfile::TempDir, io::Result<Unpacked>) {
+    fn unpack(self) -> (tempfile::TempDir, io::Result<Extracted>) {
         let folder = tempfile::tempdir().unwrap();
         let result = unpack_to(&folder.path().join("layer"), &self.bytes(), &[]);
         (folder, result)
@@ -85,7 +93,7 @@ fn header(kind: EntryType, size: usize) -> tar::Header {
     header
 }
 
-fn unpack_to(folder: &Path, archive: &[u8], beneath: &[PathBuf]) -> io::Result<Unpacked> {
+fn unpack_to(folder: &Path, archive: &[u8], beneath: &[PathBuf]) -> io::Result<Extracted> {
     std::fs::create_dir(folder).unwrap();
     unpack(archive, folder, beneath)
 }
@@ -107,7 +115,7 @@ fn digests_are_those_of_the_archive_compressed_and_not() {
     let bytes = Tar::new().file("f", &"text".repeat(100_000)).bytes();
     let unpack_fresh = |bytes: &[u8]| unpack(bytes, tempfile::tempdir().unwrap().path(), &[]).unwrap();
     let plain = unpack_fresh(&bytes);
-    assert_eq!(plain.digest, plain.diff_id);
+    assert_eq!(plain.diff_id, digest_text(&Sha256::digest(&bytes)));
     // Both formats may have their content in several parts, and Zstandard parts without any, as indexes of chunks are.
     let (one, other) = bytes.split_at(300_000);
     let index = [&[0x50, 0x2a, 0x4d, 0x18, 3, 0, 0, 0][..], b"abc"].concat();
@@ -120,7 +128,6 @@ fn digests_are_those_of_the_archive_compressed_and_not() {
     ] {
         let found = unpack_fresh(&packed);
         assert_eq!((&found.diff_id, found.bytes), (&plain.diff_id, bytes.len() as u64));
-        assert_eq!(found.digest, digest_text(&Sha256::digest(&packed)));
     }
 }
 

@@ -35,11 +35,15 @@ pub(super) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
     (uri.host().is_some() && !authority(&uri).contains('@')).then_some(uri)
 }
 
-/// Whether one address may send this client to another: what began with TLS goes on with it, and without there is this machine only.
+/// Whether one address may send this client to another: what began with TLS goes on with it, and plain HTTP leaves this machine only from
+/// an endpoint that was configured to speak it.
 pub(super) fn may_follow(from: &Uri, to: &Uri) -> bool {
     match to.scheme_str() {
         Some("https") => true,
-        Some("http") => from.scheme_str() == Some("http") && to.host().is_some_and(is_local),
+        Some("http") => {
+            from.scheme_str() == Some("http")
+                && (to.host().is_some_and(is_local) || !from.host().is_some_and(is_local))
+        }
         _ => false,
     }
 }
@@ -78,5 +82,6 @@ mod tests {
             check(base, bad, if bad.is_empty() { Some("https://a/v2/x/blobs/") } else { None });
         }
         check("http://localhost/a", "http://b/", None);
+        check("http://mirror/a", "http://storage/b", Some("http://storage/b"));
     }
 }

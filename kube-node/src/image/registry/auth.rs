@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use super::{
-    Fault, Reference,
+    Endpoint, Fault,
     address::may_follow,
     challenge::Challenge,
     transport::{Ask, Transport},
@@ -52,8 +52,8 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-/// Registry and repository, and a digest of the credentials.
-pub(super) type Key = (String, String, [u8; 32]);
+/// Where a repository is, and a digest of the credentials.
+pub(super) type Key = (String, [u8; 32]);
 
 /// What opens a repository, for how long.
 #[derive(Debug, Clone)]
@@ -130,7 +130,7 @@ impl Credentials {
     }
 
     /// Under which the grants of these credentials are kept. It holds no secret.
-    pub(super) fn key(&self, reference: &Reference) -> Key {
+    pub(super) fn key(&self, asked: &Uri, endpoint: &Endpoint) -> Key {
         let (kind, secret) = match self {
             Self::Anonymous => ("anonymous", ""),
             Self::Basic(secret) => ("basic", secret.as_str()),
@@ -138,7 +138,7 @@ impl Credentials {
             Self::Token(secret) => ("token", secret.as_str()),
         };
         let digest = Sha256::digest(format!("{kind} {secret}"));
-        (reference.origin(), reference.repository().to_owned(), digest.into())
+        (endpoint.url(asked.scheme_str() == Some("https"), "", ""), digest.into())
     }
 
     /// What is sent without having been asked for.
@@ -155,7 +155,7 @@ impl Credentials {
         transport: &Transport,
         challenge: &Challenge,
         asked: &Uri,
-        reference: &Reference,
+        repository: &str,
     ) -> Result<Option<Grant>, Fault> {
         let Challenge::Bearer { realm, service, scope, .. } = challenge else {
             let Self::Basic(secret) = self else { return Ok(None) };
@@ -164,7 +164,7 @@ impl Credentials {
         if matches!(self, Self::Token(_)) {
             return Ok(None);
         }
-        let scope = scope.clone().unwrap_or_else(|| format!("repository:{}:pull", reference.repository()));
+        let scope = scope.clone().unwrap_or_else(|| format!("repository:{repository}:pull"));
         let mut query = vec![("scope", scope.as_str())];
         query.extend(service.as_deref().map(|service| ("service", service)));
         let realm: Uri =

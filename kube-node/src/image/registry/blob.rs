@@ -1,71 +1,71 @@
-//! Blobs: streamed to disk, checked while they arrive, resumed where a connection broke.
+//! Blobs: checked while they arrive, resumed where a connection broke.
 
-use std::path::Path;
+use http::{StatusCode, Uri, header::CONTENT_RANGE};
 
-use http::{StatusCode, header::CONTENT_RANGE};
-use tokio::{
-    fs::File,
-    io::{AsyncSeekExt, AsyncWriteExt, BufWriter},
+use super::{
+    Download, Fault, Repository,
+    answer::Answer,
+    manifest::check,
+    patience::{Patience, persist},
+    transport::Ask,
 };
+use crate::image::document::{Document, MAX_DOCUMENT};
 
-use super::{Fault, Repository, digest::Hasher, patience::Patience, transport::Ask};
-use crate::{Error, image::document::Document};
-
-/// Bytes that are written at once.
-const BUFFER: usize = 512 << 10;
 /// A connection that brought as much as this counts as one that works: what comes after gets all attempts again.
 const PROGRESS: u64 = 1 << 20;
 
-/// A blob on its way.
-struct Download<'a> {
-    digest: &'a str,
-    size: u64,
-    path: &'a Path,
-    file: BufWriter<File>,
-    hasher: Hasher,
-    received: u64,
-}
-
 impl Repository<'_> {
-    /// Fetches a blob into a new file. When this fails, what is in the file means nothing.
-    pub(crate) async fn blob(&self, blob: &Document, path: &Path) -> Result<(), Fault> {
-        let mut download = Download::begin(blob, path).await?;
-        let limits = &self.client.transport.limits;
+    /// Fetches an image's configuration.
+    pub(super) async fn config(&self, blob: &Document) -> Result<Vec<u8>, Fault> {
+        if !super::is_digest(&blob.digest) {
+            return Err(Fault::Content(format!("unknown kind of digest {:?}", blob.digest)));
+        }
+        let uri = self.uri("blobs", &blob.digest)?;
+        let attempt = || async {
+            match self.ask(Ask { uri: uri.clone(), ..Ask::default() }).await? {
+                answer if answer.status() == StatusCode::OK => answer.read(MAX_DOCUMENT).await,
+                answer => Err(refusal(answer, &uri).await),
+            }
+        };
+        let bytes = persist(&self.transport.limits, attempt).await?;
+        check("blob", &bytes, &blob.digest).map(|()| bytes)
+    }
+
+    /// Fetches what a download lacks. When this fails, the download has what came, and another server may go on.
+    pub(super) async fn blob(&self, download: &mut Download) -> Result<(), Fault> {
+        let limits = &self.transport.limits;
         // The mark only rises, so that a download that starts again and again comes to an end.
-        let (mut patience, mut mark) = (Patience::new(limits), 0);
-        while let Err(fault) = self.continue_blob(&mut download).await {
+        let (mut patience, mut mark, mut has_ranges) = (Patience::new(limits), download.received, true);
+        while download.received < download.size {
+            let result = self.continue_blob(download, &mut has_ranges).await;
+            download.flush().await?;
             if download.received >= mark + PROGRESS {
                 (patience, mark) = (Patience::new(limits), download.received);
             }
-            patience.wait(fault).await?;
+            if let Err(fault) = result {
+                patience.wait(fault).await?;
+            }
         }
-        download.finish().await
+        Ok(())
     }
 
-    async fn continue_blob(&self, download: &mut Download<'_>) -> Result<(), Fault> {
-        if download.received == download.size && download.size > 0 {
-            return Ok(());
-        }
-        let uri = self.uri("blobs", download.digest)?;
-        let ask = Ask { uri: uri.clone(), from: download.received, ..Ask::default() };
-        let mut answer = self.ask(ask).await?;
-        match answer.status() {
-            StatusCode::PARTIAL_CONTENT if starts_at(answer.headers(), download.received) => {}
-            // The server knows no ranges, or sends another one: from the beginning then.
-            StatusCode::OK => download.restart().await?,
-            StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE if download.received > 0 => {
-                download.restart().await?;
+    async fn continue_blob(&self, download: &mut Download, has_ranges: &mut bool) -> Result<(), Fault> {
+        let (uri, from) =
+            (self.uri("blobs", &download.digest)?, if *has_ranges { download.received } else { 0 });
+        let mut answer = self.ask(Ask { uri: uri.clone(), from, ..Ask::default() }).await?;
+        let mut known = match answer.status() {
+            StatusCode::PARTIAL_CONTENT if starts_at(answer.headers(), download.received) => 0,
+            StatusCode::OK => download.received,
+            StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE if from > 0 => {
+                *has_ranges = false;
                 return Err(Fault::Broken(format!("{}: cannot be resumed", answer.asked)));
             }
-            _ => {
-                return Err(match answer.refusal().await {
-                    Fault::NotFound => Fault::Content(format!("content at {uri} not found: not found")),
-                    other => other,
-                });
-            }
-        }
+            _ => return Err(refusal(answer, &uri).await),
+        };
         while let Some(bytes) = answer.next().await? {
-            download.take(&bytes).await?;
+            let skipped = usize::try_from(known).map_or(bytes.len(), |known| known.min(bytes.len()));
+            known -= skipped as u64;
+            download.take(bytes.slice(skipped..)).await?;
         }
         match download.received == download.size {
             true => Ok(()),
@@ -74,50 +74,11 @@ impl Repository<'_> {
     }
 }
 
-impl<'a> Download<'a> {
-    async fn begin(blob: &'a Document, path: &'a Path) -> Result<Self, Fault> {
-        let digest = blob.digest.as_str();
-        let unknown = || Fault::Content(format!("unknown kind of digest {digest:?}"));
-        let hasher = Hasher::expecting(digest).ok_or_else(unknown)?;
-        let size = blob.size.ok_or_else(|| Fault::Content(format!("blob {digest} without a size")))?;
-        let file = File::create_new(path).await.map_err(disk("create", path))?;
-        Ok(Self { digest, size, path, file: BufWriter::with_capacity(BUFFER, file), hasher, received: 0 })
+async fn refusal(answer: Answer, uri: &Uri) -> Fault {
+    match answer.refusal().await {
+        Fault::NotFound => Fault::Content(format!("content at {uri} not found: not found")),
+        other => other,
     }
-
-    async fn take(&mut self, bytes: &[u8]) -> Result<(), Fault> {
-        self.received += bytes.len() as u64;
-        if self.received > self.size {
-            return Err(Fault::Content(format!("blob {} is larger than {} bytes", self.digest, self.size)));
-        }
-        self.hasher.update(bytes);
-        self.file.write_all(bytes).await.map_err(disk("write", self.path))
-    }
-
-    async fn restart(&mut self) -> Result<(), Fault> {
-        if self.received == 0 {
-            return Ok(());
-        }
-        let fresh = Hasher::expecting(self.digest);
-        self.hasher =
-            fresh.ok_or_else(|| Fault::Content(format!("unknown kind of digest {:?}", self.digest)))?;
-        self.received = 0;
-        // Seeking writes out what is buffered, so the order matters.
-        self.file.rewind().await.map_err(disk("rewind", self.path))?;
-        self.file.get_mut().set_len(0).await.map_err(disk("empty", self.path))
-    }
-
-    async fn finish(mut self) -> Result<(), Fault> {
-        self.file.flush().await.map_err(disk("write", self.path))?;
-        match self.hasher.matches() {
-            true => Ok(()),
-            false => Err(Fault::Content(format!("blob {} has other content", self.digest))),
-        }
-    }
-}
-
-fn disk(doing: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Fault {
-    let doing = format!("{doing} {}", path.display());
-    move |error| Fault::Local(Error::io(doing)(error))
 }
 
 /// Whether a partial answer is the part that was asked for.

@@ -34,6 +34,19 @@ impl Fault {
         matches!(self, Self::Broken(_) | Self::Busy { .. })
     }
 
+    /// What happened, for a list of several endpoints.
+    pub(super) fn reason(&self) -> String {
+        match self {
+            Self::Unreachable(text)
+            | Self::Broken(text)
+            | Self::Busy { answer: text, .. }
+            | Self::Content(text) => text.clone(),
+            Self::NotFound => "not found".to_owned(),
+            Self::Denied(answer) => format!("pull access denied: {answer}"),
+            Self::Local(error) => error.to_string(),
+        }
+    }
+
     /// The error for whoever wanted the image called `name`, in containerd's words, which people look for.
     pub(crate) fn explain(self, name: &str) -> Error {
         let pull = format!("failed to pull and unpack image {name:?}");

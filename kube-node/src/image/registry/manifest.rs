@@ -4,7 +4,7 @@ use http::{Method, StatusCode};
 
 use super::{Fault, Repository, answer::Answer, digest::Hasher, patience::persist, transport::Ask};
 use crate::image::{
-    document::{Document, MAX_DOCUMENT, architecture},
+    document::{Document, MAX_DOCUMENT, architecture, decode},
     layer::digest_text,
 };
 
@@ -17,7 +17,7 @@ const ACCEPT: &str = "application/vnd.oci.image.index.v1+json, \
 const MAX_DEPTH: usize = 4;
 
 /// What an image's name stands for.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Resolved {
     /// The image's digest: of an index, when there are several platforms.
     pub(crate) digest: String,
@@ -28,8 +28,8 @@ pub(crate) struct Resolved {
 impl Repository<'_> {
     /// Finds out what the image's name stands for now. Registries count a manifest that is fetched as a pull, and only so many are free: they
     /// are asked for its digest (HEAD), and for itself only where they do not tell that.
-    pub(crate) async fn resolve(&self) -> Result<Resolved, Fault> {
-        let (target, limits) = (self.reference.target(), &self.client.transport.limits);
+    pub(super) async fn resolve(&self) -> Result<Resolved, Fault> {
+        let (target, limits) = (self.reference.target(), &self.transport.limits);
         let promised = self.reference.names_digest().then_some(target);
         if let Some(digest) = persist(limits, || self.digest(target)).await? {
             return Ok(Resolved { digest: promised.map_or(digest, str::to_owned), document: None });
@@ -38,7 +38,7 @@ impl Repository<'_> {
     }
 
     /// The manifest for this machine.
-    pub(crate) async fn manifest(&self, resolved: Resolved) -> Result<Document, Fault> {
+    pub(super) async fn manifest(&self, resolved: Resolved) -> Result<Document, Fault> {
         let Resolved { mut digest, document: mut known } = resolved;
         for _ in 0..MAX_DEPTH {
             let document = match known.take() {
@@ -58,7 +58,7 @@ impl Repository<'_> {
     }
 
     async fn part(&self, digest: &str) -> Result<Document, Fault> {
-        let limits = &self.client.transport.limits;
+        let limits = &self.transport.limits;
         match persist(limits, || self.fetch(digest, Some(digest))).await {
             // The image is there, only in pieces.
             Err(Fault::NotFound) => Err(Fault::Content(format!("content at {digest} not found"))),
@@ -69,7 +69,14 @@ impl Repository<'_> {
     /// The digest that a registry has for a name. `None` when it does not say, or refuses: what it answers to GET has the reason in words.
     async fn digest(&self, target: &str) -> Result<Option<String>, Fault> {
         let ask = Ask { method: Method::HEAD, uri: self.uri("manifests", target)?, accept: ACCEPT, from: 0 };
-        let answer = match self.ask(ask).await {
+        let mut answer = self.ask(ask.clone()).await;
+        let is_garbled = |answer: &Answer| answer.status() == StatusCode::BAD_REQUEST;
+        if answer.as_ref().map_or_else(|fault| matches!(fault, Fault::Broken(_)), is_garbled)
+            && self.switch_to_tls(&ask.uri).await
+        {
+            answer = self.ask(Ask { uri: self.uri("manifests", target)?, ..ask }).await;
+        }
+        let answer = match answer {
             Err(Fault::Broken(_)) => return Ok(None),
             answer => answer?,
         };
@@ -89,11 +96,11 @@ impl Repository<'_> {
         let expected = promised.map(str::to_owned).or_else(|| said(&answer));
         let body = answer.read(MAX_DOCUMENT).await?;
         if let Some(expected) = &expected {
-            check(&body, expected)?;
+            check("manifest", &body, expected)?;
         }
         let digest = expected.unwrap_or_else(|| digest_of(&body));
-        let document: Document = serde_json::from_slice(&body)
-            .map_err(|error| Fault::Content(format!("manifest {digest}: {error}")))?;
+        let document: Document =
+            decode(&body).map_err(|error| Fault::Content(format!("manifest {digest}: {error}")))?;
         match (document.schema_version, document.config.is_some(), document.manifests.is_empty()) {
             (1, ..) => Err(Fault::Content(format!("manifest {digest}: schema version 1 is not supported"))),
             // Two readers might each see the half they look for.
@@ -111,13 +118,13 @@ fn said(answer: &Answer) -> Option<String> {
     Hasher::expecting(digest).is_some().then(|| digest.to_owned())
 }
 
-fn check(body: &[u8], expected: &str) -> Result<(), Fault> {
+pub(super) fn check(what: &str, body: &[u8], expected: &str) -> Result<(), Fault> {
     let hasher = Hasher::expecting(expected);
     let mut hasher = hasher.ok_or_else(|| Fault::Content(format!("unknown kind of digest {expected:?}")))?;
     hasher.update(body);
     match hasher.matches() {
         true => Ok(()),
-        false => Err(Fault::Content(format!("manifest {expected} has other content"))),
+        false => Err(Fault::Content(format!("{what} {expected} has other content"))),
     }
 }
 

@@ -38,10 +38,9 @@ impl Reference {
         }
     }
 
-    /// Scheme, host and port. Registries on this machine are spoken to without TLS, as Docker and containerd do.
-    pub(super) fn origin(&self) -> String {
-        let host = if self.registry == "docker.io" { "registry-1.docker.io" } else { &self.registry };
-        format!("{}://{host}", if is_local(host_of(host)) { "http" } else { "https" })
+    /// Host and port, as the name has them.
+    pub(super) fn registry(&self) -> &str {
+        &self.registry
     }
 
     /// The repository's path in its registry.
@@ -61,7 +60,7 @@ impl Reference {
 }
 
 /// The host of `host:port`; brackets stay.
-fn host_of(authority: &str) -> &str {
+pub(super) fn host_of(authority: &str) -> &str {
     match authority.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
         _ => authority,
@@ -73,7 +72,7 @@ pub(super) fn is_local(host: &str) -> bool {
     matches!(host, "localhost" | "127.0.0.1" | "[::1]")
 }
 
-fn is_registry(text: &str) -> bool {
+pub(super) fn is_registry(text: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
     !text.is_empty() && text.len() <= MAX_NAME && text.bytes().all(plain)
 }
@@ -97,7 +96,7 @@ fn is_tag(text: &str) -> bool {
         && text.bytes().all(|byte| word(byte) || b".-".contains(&byte))
 }
 
-fn is_digest(text: &str) -> bool {
+pub(crate) fn is_digest(text: &str) -> bool {
     super::digest::Hasher::expecting(text).is_some()
 }
 
@@ -118,7 +117,9 @@ mod tests {
             (&format!("ghcr.io/a@{digest}"), "https://ghcr.io", "a", &digest),
         ] {
             let found = Reference::parse(name).expect(name);
-            assert_eq!((&*found.origin(), found.repository(), found.target()), (origin, repository, target));
+            let at = super::super::Endpoint::of_registry(&found);
+            let url = at.url(at.is_secure.unwrap_or_default(), "manifests", found.target());
+            assert_eq!(url, format!("{origin}/v2/{repository}/manifests/{target}"));
             assert_eq!(found.names_digest(), name.contains('@'));
         }
     }

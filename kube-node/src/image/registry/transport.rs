@@ -5,19 +5,20 @@ use std::{error::Error as StdError, io};
 use bytes::Bytes;
 use http::{
     HeaderValue, Method, Request, Uri,
-    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RANGE, USER_AGENT},
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, PROXY_AUTHORIZATION, RANGE, USER_AGENT},
 };
 use http_body_util::Full;
 use hyper_util::{
     client::legacy::Client,
     rt::{TokioExecutor, TokioTimer},
 };
+use kube_api_dial::Proxies;
 
 use super::{
-    Fault, Limits, Roots,
+    Fault, Limits,
     address::{authority, is_same_server},
     answer::Answer,
-    connect::Connector,
+    connect::{Connector, Trust},
 };
 
 /// How many redirects are followed.
@@ -41,17 +42,18 @@ pub(super) struct Ask {
 #[derive(Debug)]
 pub(super) struct Transport {
     client: Client<Connector, Full<Bytes>>,
+    connector: Connector,
     pub(super) limits: Limits,
 }
 
 impl Transport {
-    pub(super) fn new(roots: Roots, limits: Limits) -> Self {
-        let connector = Connector::new(roots, limits.connect);
+    pub(super) fn new(trust: Trust, proxies: Proxies, limits: Limits) -> Self {
+        let connector = Connector::new(trust, proxies, limits.connect);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_max_idle_per_host(MAX_IDLE)
-            .build(connector);
-        Self { client, limits }
+            .build(connector.clone());
+        Self { client, connector, limits }
     }
 
     /// Gets something and follows redirects. `authorization` is for the server asked and is sent to no other.
@@ -85,6 +87,9 @@ impl Transport {
 
     async fn send(&self, mut request: Request<Full<Bytes>>, strayed: bool) -> Result<Answer, Fault> {
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("kube-node"));
+        if let Some(value) = self.connector.proxy_authorization(request.uri()) {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, value);
+        }
         // Queries are left out: those of storage services are secrets.
         let uri = request.uri();
         let place = format!("{}://{}{}", uri.scheme_str().unwrap_or_default(), authority(uri), uri.path());

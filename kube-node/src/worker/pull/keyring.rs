@@ -26,8 +26,18 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 
 /// The credentials in `secrets` that are meant for an image, those to try first first.
 pub(super) fn matching(secrets: &[Secret], image: &str) -> Vec<RegistryAuth> {
-    let entries = secrets.iter().flat_map(entries);
-    let mut places: Vec<(String, Value)> = entries.map(|(place, entry)| (cleaned(&place), entry)).collect();
+    select(secrets.iter().flat_map(entries), image)
+}
+
+/// Whether a place, as a secret or a plugin's `matchImages` has it, is meant for an image with this normalized name.
+pub(super) fn is_meant(place: &str, image: &str) -> bool {
+    covers(&cleaned(place), image)
+}
+
+/// Of places with their credentials, those that are meant for an image, those to try first first.
+pub(super) fn select(entries: impl IntoIterator<Item = (String, Value)>, image: &str) -> Vec<RegistryAuth> {
+    let mut places: Vec<(String, Value)> =
+        entries.into_iter().map(|(place, entry)| (cleaned(&place), entry)).collect();
     // A longer path comes before its beginning, and a letter before an asterisk. Secrets with one place stay in the pod's order.
     places.sort_by(|(one, _), (other, _)| other.cmp(one));
     let image = normalize(image);

@@ -48,3 +48,18 @@ async fn credentials_are_tried_until_some_are_taken() {
         assert_eq!(*images.0.lock(), asked);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_long_pull_reports_less_and_less_often() {
+    let pull = async {
+        for done in 0..30 {
+            crate::image::progress::pretend(done * 1_000_000, 30_000_000);
+            tokio::time::sleep(Duration::from_millis(1100)).await;
+        }
+    };
+    let mut reports = Vec::new();
+    reporting(pull, |progress| reports.push(progress)).await;
+    assert_eq!(reports, ["2.0 of 30.0 MB (6%)", "8.0 of 30.0 MB (26%)", "19.0 of 30.0 MB (63%)"]);
+    reporting(tokio::time::sleep(Duration::from_secs(60)), |progress| panic!("{progress} of a CRI runtime"))
+        .await;
+}

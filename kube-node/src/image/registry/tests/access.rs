@@ -89,8 +89,8 @@ async fn a_token_is_used_no_longer_than_it_lives() {
     let (server, client) = (registry().await, client());
     lock(&server, &json!({"token": "secret", "expires_in": 0}));
     let reference = demo(&server, ":v1");
-    client.repository(&reference, None).resolve().await.unwrap();
-    client.repository(&reference, None).resolve().await.unwrap();
+    client.sources(&reference, None).await.unwrap().resolve().await.unwrap();
+    client.sources(&reference, None).await.unwrap().resolve().await.unwrap();
     assert_eq!(server.asked("/token").len(), 2);
 }
 
@@ -195,16 +195,14 @@ async fn registries_elsewhere_are_spoken_to_with_tls_and_checked() {
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(vec![der.clone()], secret)
+        .with_single_cert(vec![der], secret)
         .unwrap();
     let server = Server::listen("127.0.0.2", Some(Arc::new(config).into())).await;
     server.blob(b"config");
     server.blob(b"layer");
     server.manifest("v1", &manifest(b"config", b"layer"));
     let reference = Reference::parse(&format!("127.0.0.2:{}/demo:v1", server.port)).unwrap();
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(der).unwrap();
-    let trusting = RegistryClient::new(Roots::Given(Arc::new(roots)), limits());
+    let (trusting, _files) = configured("configs: {'*': {tls: {ca_file: ca}}}", &[("ca", &key.cert.pem())]);
     assert_eq!(pull(&trusting, &reference, None).await.unwrap().1, [b"config".to_vec(), b"layer".to_vec()]);
     let away = Trouble::Answer(307, vec![("location", "http://localhost:1/".to_owned())], String::new());
     server.trouble("/v2/demo/manifests/v1", [away]);
@@ -213,9 +211,7 @@ async fn registries_elsewhere_are_spoken_to_with_tls_and_checked() {
     server.lock("x", r#"Bearer realm="http://127.0.0.1:1/token""#);
     let found = text(pull(&trusting, &reference, None).await.unwrap_err());
     assert!(found.contains("is not safe"), "tokens too: {found}");
-    let nobody = Roots::Given(Arc::new(rustls::RootCertStore::empty()));
-    let error =
-        pull(&RegistryClient::new(nobody, limits()), &reference, None).await.unwrap_err().explain("x");
+    let error = pull(&client(), &reference, None).await.unwrap_err().explain("x");
     assert!(matches!(&error, Error::Unavailable { .. }), "{error}");
     assert!(error.to_string().contains("invalid peer certificate"), "{error}");
 }

@@ -120,15 +120,15 @@ async fn a_tag_is_resolved_without_fetching_anything() {
     let server = registry().await;
     server.answer_heads();
     let (client, v1) = (client(), demo(&server, ":v1"));
-    let repository = client.repository(&v1, None);
+    let repository = client.sources(&v1, None).await.unwrap();
     let resolved = repository.resolve().await.unwrap();
     assert_eq!(resolved.digest, digest(manifest(b"config", b"layer").to_string().as_bytes()));
     let asked = || server.seen().into_iter().map(|seen| (seen.method, seen.path)).collect::<Vec<_>>();
     let tag = "/v2/demo/manifests/v1".to_owned();
     assert_eq!(asked(), [(Method::HEAD, tag.clone())]);
     let by_digest = format!("/v2/demo/manifests/{}", resolved.digest);
-    repository.manifest(resolved).await.unwrap();
-    assert_eq!(asked(), [(Method::HEAD, tag), (Method::GET, by_digest)]);
+    repository.describe(resolved).await.unwrap();
+    assert_eq!(asked()[..2], [(Method::HEAD, tag), (Method::GET, by_digest)]);
 }
 
 #[tokio::test]

@@ -2,15 +2,16 @@
 
 mod access;
 mod content;
-mod server;
+mod mirrors;
+pub(in crate::image) mod server;
 mod trouble;
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use self::server::{Server, digest};
-use super::{Fault, Limits, Reference, RegistryClient, Roots};
+use super::{Download, Fault, Limits, Reference, RegistryClient, Sources};
 use crate::{Error, image::document::Document, seam::RegistryAuth};
 
 /// Quick enough for a test, patient enough for a slow machine.
@@ -19,7 +20,7 @@ fn limits() -> Limits {
 }
 
 fn client() -> RegistryClient {
-    RegistryClient::new(Roots::System, limits())
+    RegistryClient { limits: limits(), ..RegistryClient::default() }
 }
 
 fn demo(server: &Server, rest: &str) -> Reference {
@@ -47,27 +48,39 @@ async fn pull(
     reference: &Reference,
     auth: Option<&RegistryAuth>,
 ) -> Result<(String, Vec<Vec<u8>>), Fault> {
-    let repository = client.repository(reference, auth);
-    let resolved = repository.resolve().await?;
+    let sources = client.sources(reference, auth).await?;
+    let resolved = sources.resolve().await?;
     let digest = resolved.digest.clone();
-    let manifest = repository.manifest(resolved).await?;
-    let folder = tempfile::tempdir().unwrap();
-    let mut blobs = Vec::new();
-    for (number, blob) in manifest.config.iter().map(|config| &**config).chain(&manifest.layers).enumerate() {
-        let path: PathBuf = folder.path().join(number.to_string());
-        repository.blob(blob, &path).await?;
-        blobs.push(std::fs::read(&path).unwrap());
+    let (manifest, config) = sources.describe(resolved).await?;
+    let mut blobs = vec![config];
+    for layer in &manifest.layers {
+        blobs.push(download(&sources, layer).await?);
     }
     Ok((digest, blobs))
 }
 
-/// A blob by itself.
-async fn blob(server: &Server, digest: &str, size: u64) -> Result<Vec<u8>, Fault> {
+async fn download(sources: &Sources<'_>, blob: &Document) -> Result<Vec<u8>, Fault> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("blob");
+    let (mut download, _) = Download::open(blob, &path, Default::default()).await?;
+    sources.blob(&mut download).await?;
+    download.verify().map(|()| std::fs::read(&path).unwrap())
+}
+
+/// A blob by itself.
+async fn blob(server: &Server, digest: &str, size: u64) -> Result<Vec<u8>, Fault> {
     let blob: Document = serde_json::from_value(json!({"digest": digest, "size": size})).unwrap();
-    client().repository(&demo(server, ":v1"), None).blob(&blob, &path).await?;
-    Ok(std::fs::read(&path).unwrap())
+    download(&client().sources(&demo(server, ":v1"), None).await?, &blob).await
+}
+
+/// A client with this `registries.yaml`, and these files beside it.
+fn configured(text: &str, files: &[(&str, &str)]) -> (RegistryClient, tempfile::TempDir) {
+    let (client, folder) = (client(), tempfile::tempdir().unwrap());
+    for (name, content) in files.iter().chain([&("registries.yaml", text)]) {
+        std::fs::write(folder.path().join(name), content).unwrap();
+    }
+    client.access.write().registries_file = Some(folder.path().join("registries.yaml"));
+    (client, folder)
 }
 
 /// What the user reads about a fault.

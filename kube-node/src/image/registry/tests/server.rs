@@ -24,18 +24,18 @@ type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// What a request looked like.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Seen {
-    pub(super) method: Method,
+pub(in crate::image) struct Seen {
+    pub(in crate::image) method: Method,
     /// Path with query.
-    pub(super) path: String,
-    pub(super) authorization: Option<String>,
-    pub(super) range: Option<String>,
-    pub(super) body: String,
+    pub(in crate::image) path: String,
+    pub(in crate::image) authorization: Option<String>,
+    pub(in crate::image) range: Option<String>,
+    pub(in crate::image) body: String,
 }
 
 /// What happens instead of a good answer, once.
 #[derive(Debug, Clone)]
-pub(super) enum Trouble {
+pub(in crate::image) enum Trouble {
     /// This status with these headers and this body.
     Answer(u16, Vec<(&'static str, String)>, String),
     /// The connection breaks after so many bytes of the body.
@@ -57,21 +57,21 @@ struct State {
 
 /// A server on this machine, until the test ends.
 #[derive(Clone)]
-pub(super) struct Server {
-    pub(super) port: u16,
+pub(in crate::image) struct Server {
+    pub(in crate::image) port: u16,
     state: Arc<Mutex<State>>,
 }
 
-pub(super) fn digest(bytes: &[u8]) -> String {
+pub(in crate::image) fn digest(bytes: &[u8]) -> String {
     crate::image::layer::digest_text(&Sha256::digest(bytes))
 }
 
 impl Server {
-    pub(super) async fn start() -> Self {
+    pub(in crate::image) async fn start() -> Self {
         Self::listen("127.0.0.1", None).await
     }
 
-    pub(super) async fn listen(address: &str, tls: Option<TlsAcceptor>) -> Self {
+    pub(in crate::image) async fn listen(address: &str, tls: Option<TlsAcceptor>) -> Self {
         let listener = TcpListener::bind((address, 0)).await.unwrap();
         let me = Self { port: listener.local_addr().unwrap().port(), state: Arc::default() };
         let server = me.clone();
@@ -104,18 +104,18 @@ impl Server {
     }
 
     /// Serves these bytes at this path.
-    pub(super) fn file(&self, path: &str, bytes: &[u8]) {
+    pub(in crate::image) fn file(&self, path: &str, bytes: &[u8]) {
         self.state.lock().files.insert(path.to_owned(), bytes.to_vec());
     }
 
     /// Serves a blob of `demo`.
-    pub(super) fn blob(&self, bytes: &[u8]) -> String {
+    pub(in crate::image) fn blob(&self, bytes: &[u8]) -> String {
         self.file(&format!("/v2/demo/blobs/{}", digest(bytes)), bytes);
         digest(bytes)
     }
 
     /// Serves a manifest or index of `demo`, by its digest and by a tag.
-    pub(super) fn manifest(&self, tag: &str, json: &serde_json::Value) -> String {
+    pub(in crate::image) fn manifest(&self, tag: &str, json: &serde_json::Value) -> String {
         let bytes = json.to_string().into_bytes();
         for name in [tag, &digest(&bytes)] {
             self.file(&format!("/v2/demo/manifests/{name}"), &bytes);
@@ -124,27 +124,27 @@ impl Server {
     }
 
     /// Lets only those in who send this.
-    pub(super) fn lock(&self, authorization: &str, challenge: &str) {
+    pub(in crate::image) fn lock(&self, authorization: &str, challenge: &str) {
         self.state.lock().lock = Some((authorization.to_owned(), challenge.to_owned()));
     }
 
     /// Answers HEAD from now on, as registries should.
-    pub(super) fn answer_heads(&self) {
+    pub(in crate::image) fn answer_heads(&self) {
         self.state.lock().heads = true;
     }
 
     /// Makes the next requests for this path fail, in order.
-    pub(super) fn trouble(&self, path: &str, trouble: impl IntoIterator<Item = Trouble>) {
+    pub(in crate::image) fn trouble(&self, path: &str, trouble: impl IntoIterator<Item = Trouble>) {
         self.state.lock().trouble.entry(path.to_owned()).or_default().extend(trouble);
     }
 
     /// The requests so far.
-    pub(super) fn seen(&self) -> Vec<Seen> {
+    pub(in crate::image) fn seen(&self) -> Vec<Seen> {
         self.state.lock().seen.clone()
     }
 
     /// The requests whose path begins like this.
-    pub(super) fn asked(&self, path: &str) -> Vec<Seen> {
+    pub(in crate::image) fn asked(&self, path: &str) -> Vec<Seen> {
         self.seen().into_iter().filter(|seen| seen.path.starts_with(path)).collect()
     }
 

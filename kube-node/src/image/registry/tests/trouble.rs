@@ -113,7 +113,7 @@ async fn silence_is_not_waited_for_longer_than_agreed() {
     let reference = format!("127.0.0.1:{}/demo:v1", listener.local_addr().unwrap().port());
     let reference = Reference::parse(&reference).unwrap();
     let limits = Limits { idle: Duration::from_millis(20), attempts: 2, ..limits() };
-    let client = RegistryClient::new(Roots::System, limits);
+    let client = RegistryClient { limits, ..RegistryClient::default() };
     // The listener takes connections, and that is all it does.
     let fault = pull(&client, &reference, None).await.unwrap_err();
     assert!(matches!(&fault, Fault::Broken(text) if text.contains("no answer in time")), "{fault:?}");

@@ -1,0 +1,80 @@
+//! Archives that are not as most are, and that containerd takes.
+
+use super::*;
+
+fn extracted(archive: &[u8]) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    unpack(archive, folder.path(), &[]).unwrap();
+    folder
+}
+
+fn read(layer: &tempfile::TempDir, path: &str) -> String {
+    std::fs::read_to_string(layer.path().join(path)).unwrap()
+}
+
+#[test]
+fn an_archive_may_end_with_its_last_byte_of_content() {
+    let bytes = Tar::new().file("a", "first").file("b", "last").bytes();
+    for end in [1540, 1541, 2048, 2560] {
+        let folder = tempfile::tempdir().unwrap();
+        let found = unpack(&bytes[..end], folder.path(), &[]).unwrap();
+        assert_eq!(read(&folder, "b"), "last");
+        assert_eq!(found.diff_id, digest_text(&Sha256::digest(&bytes[..end])));
+    }
+    assert!(unpack(&bytes[..1539], tempfile::tempdir().unwrap().path(), &[]).is_err());
+    extracted(b"");
+}
+
+#[test]
+fn a_fifo_has_blank_fields_and_its_mode() {
+    let mut fifo = header(EntryType::Fifo, 0);
+    fifo.set_path("pipe").unwrap();
+    fifo.set_mode(0o666);
+    fifo.as_old_mut().mtime.fill(0);
+    fifo.set_cksum();
+    let meta =
+        std::fs::metadata(extracted(&Tar::new().append(&fifo, b"").bytes()).path().join("pipe")).unwrap();
+    assert!(meta.file_type().is_fifo());
+    assert_eq!((meta.mode() & 0o7777, meta.mtime()), (0o666, 0));
+}
+
+#[test]
+fn names_are_read_as_go_does() {
+    let tar = Tar::new()
+        .entry(EntryType::XGlobalHeader, "/tmp/GlobalHead.1", "", "6 a=b\n")
+        .file("old/", "")
+        .file("old/x/../f", "1");
+    let layer = extracted(&tar.file("../g", "2").hard_link("g", "g").bytes());
+    assert_eq!((read(&layer, "old/f"), read(&layer, "g")), ("1".into(), "2".into()));
+    assert!(!layer.path().join("tmp").exists());
+}
+
+#[test]
+fn a_later_entry_replaces_a_folder() {
+    let layer = extracted(&Tar::new().folder("a", 0o755).file("a/b/c", "").file("a", "file").bytes());
+    assert_eq!(read(&layer, "a"), "file");
+}
+
+#[test]
+fn root_a_whiteout_is_about_the_layers_beneath() {
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    for (what, tar) in [
+        ("then a folder", Tar::new().file(".wh.a", "").folder("a", 0o755).file("a/f", "x")),
+        ("then a file in it", Tar::new().file(".wh.a", "").file("a/f", "x")),
+        ("after the folder", Tar::new().file("a/f", "x").file(".wh.a", "").file("a/.wh.f", "")),
+        ("a link instead", Tar::new().symlink("a", "b").folder("a", 0o755).file("a/f", "x")),
+    ] {
+        let layer = extracted(&tar.bytes());
+        assert_eq!(read(&layer, "a/f"), "x", "{what}");
+        assert_eq!(
+            attribute(&layer.path().join("a"), "trusted.overlay.opaque"),
+            Some(b"y".to_vec()),
+            "{what}"
+        );
+    }
+    for name in [".wh.", ".wh..", ".wh..."] {
+        assert!(Tar::new().file(name, "").unpack().1.is_err(), "{name}");
+    }
+}

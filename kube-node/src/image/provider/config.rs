@@ -1,0 +1,158 @@
+//! `CredentialProviderConfig`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer};
+
+const VERSIONS: [&str; 3] = ["v1", "v1beta1", "v1alpha1"];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Document {
+    api_version: String,
+    kind: String,
+    providers: Vec<Provider>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Provider {
+    pub(super) name: String,
+    pub(super) match_images: Vec<String>,
+    pub(super) default_cache_duration: GoDuration,
+    pub(super) api_version: String,
+    pub(super) args: Option<Vec<String>>,
+    pub(super) env: Option<Vec<Variable>>,
+    pub(super) token_attributes: Option<TokenAttributes>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Variable {
+    pub(super) name: String,
+    pub(super) value: String,
+}
+
+impl std::fmt::Debug for Variable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+/// What a plugin is told of the pod's service account.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct TokenAttributes {
+    pub(crate) service_account_token_audience: String,
+    pub(super) cache_type: CacheType,
+    pub(crate) require_service_account: bool,
+    #[serde(default)]
+    pub(crate) required_service_account_annotation_keys: Vec<String>,
+    #[serde(default)]
+    pub(crate) optional_service_account_annotation_keys: Vec<String>,
+}
+
+#[derive(Debug, PartialEq, Deserialize)]
+pub(super) enum CacheType {
+    Token,
+    ServiceAccount,
+}
+
+/// `12h`, `1m30s`, `0`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct GoDuration(pub(super) Duration);
+
+impl<'de> Deserialize<'de> for GoDuration {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(from)?;
+        let parsed = if text == "0" { Ok(jiff::SignedDuration::ZERO) } else { text.parse() };
+        let duration = parsed.ok().and_then(|duration| Duration::try_from(duration).ok());
+        duration.map(Self).ok_or_else(|| serde::de::Error::custom(format!("invalid duration {text:?}")))
+    }
+}
+
+/// The providers of a file, or of a folder's files in the order of their names.
+pub(super) fn read(path: &Path) -> Result<Vec<Provider>, String> {
+    let mut providers: Vec<Provider> = Vec::new();
+    for file in files(path).map_err(|error| format!("{}: {error}", path.display()))? {
+        let named = |cause: String| format!("{}: {cause}", file.display());
+        for provider in
+            parse(&fs::read_to_string(&file).map_err(|error| named(error.to_string()))?).map_err(named)?
+        {
+            if providers.iter().any(|other| other.name == provider.name) {
+                return Err(named(format!("duplicate provider name {:?}", provider.name)));
+            }
+            providers.push(provider);
+        }
+    }
+    if providers.is_empty() {
+        Err(format!("{}: at least one provider is required", path.display()))
+    } else {
+        Ok(providers)
+    }
+}
+
+fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut files =
+        fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
+    files.retain(|file| {
+        file.is_file()
+            && file.extension().is_some_and(|end| ["json", "yaml", "yml"].iter().any(|known| end == *known))
+    });
+    files.sort_unstable();
+    Ok(files)
+}
+
+fn parse(text: &str) -> Result<Vec<Provider>, String> {
+    let document: Document = serde_saphyr::from_str(text.trim_start_matches('\u{feff}'))
+        .map_err(|error| error.without_snippet().to_string())?;
+    if document.kind != "CredentialProviderConfig"
+        || !is_version(&document.api_version, "kubelet.config.k8s.io/")
+    {
+        return Err("expected a CredentialProviderConfig of kubelet.config.k8s.io/v1".to_owned());
+    }
+    match document.providers.iter().find_map(|provider| Some((provider, provider.fault()?))) {
+        Some((provider, fault)) => Err(format!("provider {:?}: {fault}", provider.name)),
+        None => Ok(document.providers),
+    }
+}
+
+fn is_version(text: &str, group: &str) -> bool {
+    text.strip_prefix(group).is_some_and(|version| VERSIONS.contains(&version))
+}
+
+impl Provider {
+    fn fault(&self) -> Option<&'static str> {
+        let token =
+            |is_wrong: fn(&TokenAttributes) -> bool| self.token_attributes.as_ref().is_some_and(is_wrong);
+        let faults = [
+            (
+                matches!(&*self.name, "" | "." | "..") || self.name.contains(['/', ' ']),
+                "the name is no file name without spaces",
+            ),
+            (!is_version(&self.api_version, "credentialprovider.kubelet.k8s.io/"), "unsupported apiVersion"),
+            (self.match_images.is_empty(), "at least one item in matchImages is required"),
+            (
+                token(|_| true) && !self.api_version.ends_with("/v1"),
+                "tokenAttributes needs credentialprovider.kubelet.k8s.io/v1",
+            ),
+            (
+                token(|token| token.service_account_token_audience.is_empty()),
+                "serviceAccountTokenAudience is required",
+            ),
+            (
+                token(|token| {
+                    !token.require_service_account
+                        && !token.required_service_account_annotation_keys.is_empty()
+                }),
+                "requiredServiceAccountAnnotationKeys needs requireServiceAccount",
+            ),
+        ];
+        faults.into_iter().find_map(|(is_wrong, fault)| is_wrong.then_some(fault))
+    }
+}

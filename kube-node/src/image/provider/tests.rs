@@ -1,0 +1,107 @@
+use std::fs;
+
+use super::*;
+
+const CONFIG: &str = "\
+apiVersion: kubelet.config.k8s.io/v1
+kind: CredentialProviderConfig
+providers:
+- name: sh
+  apiVersion: credentialprovider.kubelet.k8s.io/v1
+  matchImages: ['*.test']
+  defaultCacheDuration: 1h30m
+  args: [-c, 'cat >> $DIR/asked; cat $DIR/answer']
+  env: [{name: DIR, value: FOLDER}]
+";
+const TOKENS: &str = "  tokenAttributes: {serviceAccountTokenAudience: a, cacheType: ServiceAccount, requireServiceAccount: true}\n";
+
+/// A plugin that notes its requests, and answers with these fields.
+fn plugin(config: &str, answer: &str) -> (Result<Plugin>, tempfile::TempDir) {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("a.yaml"), config.replace("FOLDER", folder.path().to_str().unwrap()))
+        .unwrap();
+    let head =
+        r#""apiVersion": "credentialprovider.kubelet.k8s.io/v1", "kind": "CredentialProviderResponse""#;
+    let auth = r#""auth": {"*.test": {"username": "me", "password": "secret"}}"#;
+    fs::write(folder.path().join("answer"), format!("{{{head}, {auth}, {answer}}}")).unwrap();
+    (
+        CredentialProviders::load(folder.path(), Path::new("/bin"))
+            .map(|mut providers| providers.0.remove(0)),
+        folder,
+    )
+}
+
+fn asked(folder: &tempfile::TempDir) -> Vec<serde_json::Value> {
+    fs::read_to_string(folder.path().join("asked"))
+        .unwrap()
+        .lines()
+        .map(|line| line.parse().unwrap())
+        .collect()
+}
+
+#[tokio::test]
+async fn answers_are_kept_as_they_say() {
+    for (answer, runs) in [
+        (r#""cacheKeyType": "Image""#, 3),
+        (r#""cacheKeyType": "Registry""#, 2),
+        (r#""cacheKeyType": "Global", "cacheDuration": "5m0s""#, 1),
+        (r#""cacheKeyType": "Global", "cacheDuration": "0s""#, 4),
+    ] {
+        let (plugin, folder) = plugin(CONFIG, answer);
+        for image in ["a.test/x", "a.test/x", "a.test/y", "b.test/x"] {
+            assert_eq!(
+                plugin.as_ref().unwrap().provide(image, None).await.unwrap()["*.test"]["username"],
+                "me"
+            );
+        }
+        assert_eq!(
+            (asked(&folder).len(), asked(&folder)[0]["image"].as_str()),
+            (runs, Some("a.test/x")),
+            "{answer}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn service_accounts_do_not_share_answers() {
+    let (plugin, folder) = plugin(&format!("{CONFIG}{TOKENS}"), r#""cacheKeyType": "Global""#);
+    let plugin = plugin.unwrap();
+    let account = |uid: &str, token: &str| Account {
+        uid: uid.into(),
+        token: token.into(),
+        annotations: Default::default(),
+    };
+    for (uid, token) in [("1", "a"), ("1", "b"), ("2", "c")] {
+        plugin.provide("a.test/x", Some(&account(uid, token))).await.unwrap();
+    }
+    assert_eq!(
+        Vec::from_iter(asked(&folder).iter().map(|request| &request["serviceAccountToken"])),
+        ["a", "c"]
+    );
+    assert!(
+        plugin
+            .provide("a.test/x", Some(&account("3", "secret")))
+            .await
+            .unwrap_err()
+            .contains("cacheType Token")
+    );
+}
+
+#[tokio::test]
+async fn what_is_wrong_is_named() {
+    for (from, to, expected) in [
+        ("name: sh", "name: missing", "/bin/missing"),
+        ("name: sh", "name: ../sh", "no file name"),
+        ("['*.test']", "[]", "matchImages"),
+        ("1h30m", "-1s", "invalid duration"),
+        ("  args", "  arguments", "unknown field `arguments`"),
+        ("kubelet.k8s.io/v1", "kubelet.k8s.io/v2", "apiVersion"),
+    ] {
+        let error = plugin(&CONFIG.replace(from, to), "").0.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    let (failing, _folder) = plugin(&CONFIG.replace("cat $DIR/answer", "echo no role >&2; exit 3"), "");
+    assert_eq!(failing.unwrap().provide("a.test/x", None).await.unwrap_err(), "exit status: 3: no role");
+    let (garbled, _folder) = plugin(CONFIG, r#""cacheKeyType": "secret""#);
+    assert!(!garbled.unwrap().provide("a.test/x", None).await.unwrap_err().contains("secret"));
+}
