@@ -61,8 +61,15 @@ async fn read(path: &Path) -> Result<Config, Failure> {
 ///
 /// # Errors
 /// If it names no usable cluster and user.
-pub async fn config(kubeconfig: Kubeconfig) -> Result<Config, Failure> {
+pub async fn config(mut kubeconfig: Kubeconfig) -> Result<Config, Failure> {
+    // Without a `proxy-url`, `kube` takes HTTPS_PROXY for one whatever NO_PROXY says. The environment is for `reach` to read.
+    const NONE: &str = "http://no-proxy.invalid/";
+    for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
+        cluster.proxy_url =
+            cluster.proxy_url.take().filter(|url| !url.is_empty()).or_else(|| Some(NONE.to_owned()));
+    }
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    config.proxy_url.take_if(|url| *url == NONE);
     let program = std::env::args_os().next().unwrap_or_default();
     let program = Path::new(&program).file_name().unwrap_or_default();
     config.headers.push(reach::user_agent(&program.to_string_lossy()));

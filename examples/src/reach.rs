@@ -1,5 +1,7 @@
 //! Clients whose errors say which server could not be reached and why, and errors as people read them.
 
+pub(crate) mod proxy;
+
 use std::error::Error;
 use std::fmt;
 
@@ -9,6 +11,8 @@ use kube::client::ClientBuilder;
 use kube::{Client, Config};
 use tower::BoxError;
 use tower::util::MapErrLayer;
+
+use self::proxy::{Route, proxies};
 
 /// No answer from a server.
 #[derive(Debug)]
@@ -28,17 +32,20 @@ impl fmt::Display for Unreachable {
 
 impl Error for Unreachable {}
 
-/// A client of the server that `config` names.
+/// A client of the server that `config` names, through its proxy or the one of `HTTPS_PROXY` where that is the way.
 ///
 /// # Errors
 /// If the credentials cannot be used.
 pub fn client(config: Config) -> kube::Result<Client> {
     let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-    let named = MapErrLayer::new(move |source: BoxError| match source.is::<kube::Error>() {
+    let named = move |source: BoxError| match source.is::<kube::Error>() {
         true => source,
         false => Unreachable { server: server.clone(), source }.into(),
-    });
-    Ok(ClientBuilder::try_from(config)?.with_layer(&named).build())
+    };
+    match Route::to(&config, proxies()).map_err(|error| kube::Error::Service(error.into()))? {
+        Some(route) => route.client(&config, named),
+        None => Ok(ClientBuilder::try_from(config)?.with_layer(&MapErrLayer::new(named)).build()),
+    }
 }
 
 /// The header by which a client says which program it is. A server names it as the owner of the fields that it writes.

@@ -28,6 +28,7 @@ where
     machine::log_to_stderr(level);
     tracing::info!(program = ?std::env::args_os().next(), version = env!("CARGO_PKG_VERSION"), "begins");
     machine::raise_open_files();
+    reach::proxy::install();
     let shutdown = CancellationToken::new();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

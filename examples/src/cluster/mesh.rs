@@ -38,6 +38,10 @@ pub(super) async fn start(
     }
     let mesh = Mesh::new(client, config(flags, node))?;
     let (ready, others) = (mesh.ready(), mesh.others());
+    crate::reach::proxy::bypass(
+        [flags.cluster_cidr, flags.service_cidr, flags.load_balancer_cidr],
+        mesh.others(),
+    );
     parts.spawn("pod network", mesh.run(parts.shutdown.clone()));
     until(ready).await?;
     progress.ready("pod network", &format!("routes to other machines: {}", flags.pod_network));

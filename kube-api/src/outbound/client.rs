@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::address::refusal;
 use super::calls;
+use super::egress::{self, Stream};
 use super::target::Target;
 use crate::admission::Lookup;
 
@@ -113,11 +114,7 @@ impl Client {
     }
 
     pub(super) async fn dial(&self, lookup: &dyn Lookup) -> Result<Connection, String> {
-        let (host, port) = self.target.place(lookup).await?;
-        let text = |error: std::io::Error| error.to_string();
-        let addresses = tokio::net::lookup_host((host.as_str(), port)).await.map_err(text)?;
-        let stream = self.connect(addresses).await?;
-        stream.set_nodelay(true).map_err(text)?;
+        let stream = self.open(lookup).await?;
         let name = ServerName::try_from(self.target.host.clone()).map_err(|error| error.to_string())?;
         let tls = tokio_rustls::TlsConnector::from(Arc::clone(&self.target.tls));
         let stream = tls.connect(name, stream).await;
@@ -127,6 +124,20 @@ impl Client {
         // It ends when the sender is dropped.
         tokio::spawn(async move { drop(connection.await) });
         Ok(sender)
+    }
+
+    async fn open(&self, lookup: &dyn Lookup) -> Result<Box<dyn Stream>, String> {
+        let (host, port) = self.target.place(lookup).await?;
+        let text = |error: std::io::Error| error.to_string();
+        if !self.target.is_service()
+            && let Some(tunnel) = egress::tunnel(&host, port)
+        {
+            return tunnel.await.map_err(text);
+        }
+        let addresses = tokio::net::lookup_host((host.as_str(), port)).await.map_err(text)?;
+        let stream = self.connect(addresses).await?;
+        stream.set_nodelay(true).map_err(text)?;
+        Ok(Box::new(stream))
     }
 
     /// Dials the first address that may be called and answers.

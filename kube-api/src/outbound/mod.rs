@@ -6,6 +6,7 @@
 mod address;
 mod calls;
 mod client;
+mod egress;
 mod kubeconfig;
 mod named;
 mod service;

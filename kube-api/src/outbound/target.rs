@@ -93,6 +93,10 @@ impl Target {
         self.service.is_none() && !self.is_hearsay
     }
 
+    pub(super) fn is_service(&self) -> bool {
+        self.service.is_some()
+    }
+
     /// Host and port to dial: those of the Service, if it is one.
     pub(super) async fn place(&self, lookup: &dyn Lookup) -> Result<(String, u16), String> {
         let Some((name, namespace)) = &self.service else { return Ok((self.host.clone(), self.port)) };

@@ -51,8 +51,10 @@ impl Extender {
         let kubeconfig = Kubeconfig::from_yaml(&text).map_err(|error| wrong(&error))?;
         let options = KubeConfigOptions::default();
         let loaded = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await;
-        let client = loaded.map_err(|error| wrong(&error)).map(Client::try_from)?;
-        let client = client.map_err(|error| wrong(&error))?;
+        let mut loaded = loaded.map_err(|error| wrong(&error))?;
+        // `kube` has taken it from HTTPS_PROXY, and would refuse to make a client. Extenders run in the cluster.
+        loaded.proxy_url = None;
+        let client = Client::try_from(loaded).map_err(|error| wrong(&error))?;
         Ok(Self { config, client })
     }
 

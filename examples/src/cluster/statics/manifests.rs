@@ -65,13 +65,18 @@ impl Plan<'_> {
             let path = self.data_dir.join(mount.from);
             json!({"name": mount.name, "hostPath": {"path": path.display().to_string()}})
         };
+        let mut env = vec![("RUST_LOG", "info,kube_client=off".to_owned())];
+        if name == "kube-apiserver" {
+            env.extend(crate::reach::proxy::variables([&self.cluster_cidr, &self.service_cidr]));
+        }
+        let env = Vec::from_iter(env.iter().map(|(name, value)| json!({"name": name, "value": value})));
         json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": name, "namespace": "kube-system", "labels": {"component": name, "tier": "control-plane"},
             "annotations": {PROGRAM: self.program}},
         "spec": {"hostNetwork": true, "priorityClassName": "system-node-critical", "priority": 2_000_001_000,
             "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}},
             "containers": [{"name": name, "image": IMAGE, "imagePullPolicy": "Never", "command": command,
-                "env": [{"name": "RUST_LOG", "value": "info,kube_client=off"}],
+                "env": env,
                 "resources": {"requests": {"cpu": "100m"}},
                 "livenessProbe": live, "readinessProbe": ready,
                 "volumeMounts": mounts.iter().map(mounted).collect::<Vec<_>>()}],
