@@ -1,6 +1,8 @@
 //! What a node's process needs beside the agent: the embedded runtime with its network or one that speaks CRI, and the agent's HTTP
 //! interface over TLS.
 
+pub(crate) mod images;
+
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
+pub use self::images::ImageFlags;
 use crate::{Failure, demo_image};
 
 /// The embedded runtime over `dir`, with its pod network and the demo image.

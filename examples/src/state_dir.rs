@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::Failure;
 
 /// Entries that tell a state folder of this workspace's programs.
-const OURS: [&str; 12] = [
+const OURS: [&str; 13] = [
     "lock",
     "pki",
     "store",
@@ -16,6 +16,7 @@ const OURS: [&str; 12] = [
     "kubelet",
     "pods",
     "images",
+    "registries.yaml",
     "layers",
     "sandboxes",
     "network",

@@ -1,3 +1,5 @@
+mod image;
+
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -9,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::group::CertificateKey;
 use super::join::{self, TokenCommand};
 use super::{Flags, Runtime};
+use crate::node_role::ImageFlags;
 use crate::{Failure, machine};
 
 /// A whole Kubernetes cluster in one process, which further machines can join.
@@ -35,6 +38,8 @@ enum Machines {
     /// The tokens with which machines join; on a machine of the control plane, while the cluster runs.
     #[command(subcommand)]
     Token(TokenCommand),
+    /// The images of the node that runs on this machine.
+    Image(image::ImageCommand),
 }
 
 /// Flags of `cluster join`. What this machine has been told once it needs not be told again.
@@ -73,6 +78,8 @@ pub(super) struct JoinFlags {
     /// TCP port of the node agent (logs, exec), on all addresses [default: 10250].
     #[arg(long, value_name = "PORT")]
     pub(super) kubelet_port: Option<u16>,
+    #[command(flatten)]
+    pub(super) images: ImageFlags,
 }
 
 /// Flags of `cluster leave`.
@@ -105,6 +112,7 @@ impl Command {
                 }
             }
             Some(Machines::Token(command)) => command.run().await,
+            Some(Machines::Image(command)) => command.run(shutdown).await,
         }
     }
 }

@@ -12,6 +12,7 @@ use kube_node::network::mesh::Mode;
 use crate::encryption::EncryptionFlags;
 use crate::etcd::EtcdFlags;
 use crate::machine;
+use crate::node_role::ImageFlags;
 
 /// A whole Kubernetes cluster in one process.
 ///
@@ -57,6 +58,9 @@ pub struct Flags {
     /// The cgroup driver of a CRI runtime that can't be asked for it, as containerd before 2.0: cgroupfs or systemd.
     #[arg(long, default_value = "cgroupfs", value_name = "DRIVER")]
     pub cgroup_driver: CgroupDriver,
+    /// How registries are reached.
+    #[command(flatten)]
+    pub images: ImageFlags,
     /// Number of simulated nodes beside the real one.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub nodes: usize,

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::control_plane::{ControlPlane, until};
 use super::{Flags, Parts, Runtime, dns, hosted, identities, mesh};
 use crate::gated_network::GatedNetwork;
-use crate::node_role::{open_cri, open_embedded_with, pod_network_with, serve_kubelet};
+use crate::node_role::{open_cri, pod_network_with, serve_kubelet};
 use crate::progress::Progress;
 use crate::{Failure, demo_image, machine, rights, volumes};
 
@@ -148,7 +148,7 @@ pub(super) async fn open_runtime(
                 Some(gate) => Arc::new(GatedNetwork::new(network, gate)),
                 None => network,
             };
-            let runtime = open_embedded_with(&flags.data_dir, network).await?;
+            let runtime = flags.images.open_embedded(&flags.data_dir, network).await?;
             if flags.static_pods {
                 demo_image::build_roles(runtime.image_store()).await?;
             }
@@ -162,6 +162,7 @@ pub(super) async fn open_runtime(
         }
         Runtime::Cri(socket) => {
             let runtime = open_cri(&socket, flags.cgroup_driver).await?;
+            flags.images.beside_cri(&flags.data_dir, &runtime)?;
             let info = runtime.info().await?;
             progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));
             if !info.network_ready {

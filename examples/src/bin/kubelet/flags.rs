@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
+use examples::node_role::ImageFlags;
 use examples::{Failure, machine, stock_flags};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Taint;
@@ -61,6 +62,8 @@ pub(crate) struct Flags {
     /// How much to log: 2 and more for what happens, 4 and more for everything [default: warnings, or what RUST_LOG says].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
+    #[command(flatten)]
+    pub(crate) images: ImageFlags,
     #[command(flatten)]
     fields: Fields,
 }

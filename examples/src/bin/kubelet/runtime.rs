@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use examples::Failure;
-use examples::node_role::{open_cri, open_embedded_with};
+use examples::node_role::open_cri;
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::Runtime;
 use kube_node::{Clock, Settings};
@@ -18,11 +18,13 @@ pub(crate) async fn open(flags: &Flags, settings: &Settings) -> Result<Arc<dyn R
         _ if flags.fake_runtime => Arc::new(FakeRuntime::new(Clock::system(), Vec::new())),
         Some(url) => {
             let socket = Path::new(url.strip_prefix("unix://").unwrap_or(url));
-            Arc::new(open_cri(socket, settings.cgroup_driver).await?)
+            let runtime = open_cri(socket, settings.cgroup_driver).await?;
+            flags.images.beside_cri(&flags.root_dir, &runtime)?;
+            Arc::new(runtime)
         }
         None => {
             let network = network::of_pods(flags, settings)?;
-            Arc::new(open_embedded_with(&flags.root_dir, Arc::new(network)).await?)
+            Arc::new(flags.images.open_embedded(&flags.root_dir, Arc::new(network)).await?)
         }
     })
 }

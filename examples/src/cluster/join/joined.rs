@@ -36,6 +36,8 @@ pub(super) struct Joined {
     kubelet_port: u16,
     runtime: Option<String>,
     cgroup_driver: Option<String>,
+    #[serde(default)]
+    images: crate::node_role::ImageFlags,
     pub(super) settings: Settings,
 }
 
@@ -50,6 +52,7 @@ impl Joined {
             kubelet_port: 10250,
             runtime: None,
             cgroup_driver: None,
+            images: Default::default(),
             settings,
         };
         joined.with(flags)
@@ -62,6 +65,7 @@ impl Joined {
             kubelet_port: flags.kubelet_port.unwrap_or(self.kubelet_port),
             runtime: flags.runtime.as_ref().map(Runtime::to_string).or(self.runtime),
             cgroup_driver: flags.cgroup_driver.map(|driver| driver.to_string()).or(self.cgroup_driver),
+            images: flags.images.or(self.images),
             ..self
         }
     }
@@ -108,6 +112,7 @@ impl Joined {
         flags.data_dir = dir.to_owned();
         flags.node_ip = self.node_ip;
         flags.kubelet_port = self.kubelet_port;
+        flags.images = self.images.clone();
         flags.runtime = self.runtime.as_deref().map(str::parse).transpose()?;
         if let Some(driver) = &self.cgroup_driver {
             flags.cgroup_driver = driver.parse()?;
