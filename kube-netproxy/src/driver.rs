@@ -1,5 +1,7 @@
 //! Watches the cluster and keeps a dataplane in step with it.
 
+mod spared;
+
 use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
@@ -67,6 +69,9 @@ pub struct Proxy {
     health: Option<HealthPorts>,
     with_node: bool,
     with_ranges: bool,
+    /// The ranges of the ServiceCIDRs.
+    ranges: Vec<IpNet>,
+    spared: Option<watch::Receiver<Vec<IpNet>>>,
 }
 
 /// How long the start waits for the ranges of cluster IPs: who may not read them serves without.
@@ -94,6 +99,8 @@ impl Proxy {
             health: None,
             with_node: false,
             with_ranges: false,
+            ranges: Vec::new(),
+            spared: None,
         }
     }
 
@@ -108,6 +115,13 @@ impl Proxy {
     #[must_use]
     pub fn with_service_cidrs(mut self) -> Self {
         self.with_ranges = true;
+        self
+    }
+
+    /// Never holds back traffic to these networks, as they change, where they overlap the ranges of cluster IPs: the machine's LAN, say.
+    #[must_use]
+    pub fn sparing(mut self, networks: watch::Receiver<Vec<IpNet>>) -> Self {
+        self.spared = Some(networks);
         self
     }
 
@@ -146,7 +160,10 @@ impl Proxy {
         if self.with_ranges
             && let Ok(known) = tokio::time::timeout(RANGES_PATIENCE, ranges.next()).await
         {
-            self.guard(known).await?;
+            self.ranges = known;
+        }
+        if !self.ranges.is_empty() || self.spared.is_some() {
+            self.guard().await?;
         }
         self.prepare().await?;
         let mut feed = Feed::new(&self.client, Selection::ForProxies, seed);
@@ -178,7 +195,12 @@ impl Proxy {
                     dirty = true;
                 },
                 known = ranges.next() => {
-                    self.guard(known).await?;
+                    self.ranges = known;
+                    self.guard().await?;
+                    dirty = true;
+                }
+                () = spared::changed(&mut self.spared) => {
+                    self.guard().await?;
                     dirty = true;
                 }
                 () = dataplane.disturbed(), if !dirty => {
@@ -200,10 +222,10 @@ impl Proxy {
     }
 
     /// Tells the dataplane which addresses are those of services.
-    async fn guard(&self, mut ranges: Vec<IpNet>) -> Result<()> {
-        ranges.extend(&self.config.service_cidrs);
-        ranges.sort_unstable();
-        ranges.dedup();
+    async fn guard(&self) -> Result<()> {
+        let all = self.ranges.iter().chain(&self.config.service_cidrs).copied();
+        let spared = self.spared.as_ref().map(|spared| spared.borrow().clone()).unwrap_or_default();
+        let ranges = spared::without(all, &spared);
         match self.dataplane.guard(&ranges).await {
             Err(error) if is_final(&error) => Err(error),
             Err(error) => {

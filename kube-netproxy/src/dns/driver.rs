@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::follow::{self, Shared};
 use super::forward::Forwarder;
 use super::resolver::Resolver;
-use super::{Config, Records, listen};
+use super::{Config, Records, Upstreams, listen};
 use crate::feed::{Feed, Selection};
 use crate::{Error, Result};
 
@@ -29,6 +29,7 @@ pub struct Dns {
     ready: watch::Sender<bool>,
     pods: Option<Source>,
     settings: Option<Source>,
+    upstreams: Option<watch::Receiver<Upstreams>>,
 }
 
 impl fmt::Debug for Dns {
@@ -69,6 +70,7 @@ impl Dns {
             ready: watch::Sender::default(),
             pods: None,
             settings: None,
+            upstreams: None,
         })
     }
 
@@ -80,6 +82,14 @@ impl Dns {
         if let Some(resolver) = Arc::get_mut(&mut self.resolver) {
             resolver.more = Some(clients);
         }
+        self
+    }
+
+    /// Takes [`Config::upstreams`] and [`Config::search_domains`] from here, as they change.
+    #[must_use]
+    pub fn with_upstreams(mut self, mut upstreams: watch::Receiver<Upstreams>) -> Self {
+        upstreams.mark_changed();
+        self.upstreams = Some(upstreams);
         self
     }
 
@@ -131,13 +141,13 @@ impl Dns {
     async fn serve(mut self, udp: UdpSocket, tcp: TcpListener, shutdown: CancellationToken) -> Result<()> {
         let limits = (self.config.connections, self.config.idle_timeout);
         let feed = Feed::new(&self.client, Selection::Everything, self.resolver.random.lock().get_seed());
-        let (pods, settings) = (self.pods.take(), self.settings.take());
+        let (pods, settings, upstreams) = (self.pods.take(), self.settings.take(), self.upstreams.take());
         tokio::select! {
             biased;
             () = shutdown.cancelled() => Ok(()),
             result = self.follow(feed) => result,
             () = follow::pods(pods, &self.resolver) => Err(Error::Stopped),
-            () = follow::settings(settings, &self.config, &self.resolver) => Err(Error::Stopped),
+            () = follow::settings(settings, upstreams, &self.config, &self.resolver) => Err(Error::Stopped),
             () = listen::udp(udp, self.resolver.clone()) => Err(Error::Stopped),
             () = listen::tcp(tcp, self.resolver.clone(), limits.0, limits.1) => Err(Error::Stopped),
         }

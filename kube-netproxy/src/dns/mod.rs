@@ -35,8 +35,10 @@ mod records;
 mod reply;
 mod resolver;
 mod search;
+mod upstreams;
 
 pub use config::Config;
 pub use driver::Dns;
 pub use records::{Answer, Records};
 pub use search::Shortcuts;
+pub use upstreams::Upstreams;

@@ -26,6 +26,8 @@ pub(super) mod map {
 
 /// `RTN_LOCAL`: an address of this machine.
 const LOCAL: u32 = 2;
+/// `IPS_SEEN_REPLY`: the packet is an answer, or one has been seen.
+const ANSWERED: u32 = 1 << 1;
 /// `IPS_DST_NAT`: the connection's destination was rewritten.
 const DESTINATION_REWRITTEN: u32 = 1 << 5;
 /// Clients remembered at most, over all services.
@@ -131,7 +133,8 @@ impl Layout {
     }
 
     /// Packets that are still on their way to a cluster IP: no service took them, and beyond this machine nobody has it. The machine
-    /// itself may: a DNS cache for its pods takes the address of the cluster's DNS.
+    /// itself may: a DNS cache for its pods takes the address of the cluster's DNS. Answers pass: a client whose address lies in the range
+    /// is somebody's machine.
     fn stray(&self) -> Vec<Vec<Expr>> {
         let elsewhere = vec![Expr::AddressKind(0, Side::Destination), Expr::Unequal(0, native(LOCAL))];
         let rule = |net, end: &[Expr]| {
@@ -143,7 +146,16 @@ impl Layout {
             Expr::Verdict(Verdict::Goto("refuse".to_owned())),
         ];
         let drop = [Expr::Verdict(Verdict::Drop)];
-        self.services.iter().flat_map(|net| [rule(net, &known), rule(net, &drop)]).collect()
+        let answer = [
+            Expr::Status(0),
+            Expr::Bits(0, native(ANSWERED), native(0)),
+            Expr::Unequal(0, native(0)),
+            Expr::Verdict(Verdict::Accept),
+        ];
+        self.services
+            .iter()
+            .flat_map(|net| [rule(net, &answer), rule(net, &known), rule(net, &drop)])
+            .collect()
     }
 
     fn dispatch(&self) -> Vec<Vec<Expr>> {

@@ -1,0 +1,47 @@
+//! The DNS servers of the machine.
+
+use std::net::SocketAddr;
+
+/// Whom the machine itself asks, and its search list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Upstreams {
+    /// The servers, in order.
+    pub servers: Vec<SocketAddr>,
+    /// The search list.
+    pub search_domains: Vec<String>,
+}
+
+impl Upstreams {
+    /// What a `resolv.conf` says. Lines that make no sense are skipped, as the C library does.
+    #[must_use]
+    pub fn from_resolv_conf(text: &str) -> Self {
+        let mut found = Self::default();
+        for mut words in text.trim_start_matches('\u{feff}').lines().map(str::split_whitespace) {
+            match words.next() {
+                Some("nameserver") => {
+                    found
+                        .servers
+                        .extend(words.next().and_then(|ip| Some(SocketAddr::new(ip.parse().ok()?, 53))));
+                }
+                Some("search" | "domain") => {
+                    found.search_domains = words.filter(|name| *name != ".").map(Into::into).collect();
+                }
+                _ => {}
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_and_line_ends_do_not_matter() {
+        let text = "# nameserver 192.0.2.9\r\nnameserver 192.0.2.1 # office\r\nnameserver x\nsearch a\nsearch b . c\r\n";
+        let found = Upstreams::from_resolv_conf(text);
+        assert_eq!(format!("{:?} {:?}", found.servers, found.search_domains), r#"[192.0.2.1:53] ["b", "c"]"#);
+    }
+}
