@@ -1,6 +1,6 @@
 //! The nftables table: masquerading and host ports.
 
-use std::io::ErrorKind;
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
@@ -20,14 +20,21 @@ pub(super) struct Content {
     pub(super) cluster: Vec<Ipv4Net>,
     /// Host ports and the pods they lead to.
     pub(super) ports: Vec<(Ipv4Addr, PortMapping)>,
+    /// The beginning of the names of the pods' interfaces.
+    pub(super) interfaces: String,
 }
+
+const LOOPBACK: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8);
 
 /// Rules, each for the chain of its hook.
 pub(super) type Rules = Vec<(Hook, Expressions)>;
 
 /// Makes the table say exactly this.
 pub(super) fn apply(host: &Host, table: &str, content: &Content) -> Result<()> {
-    replace(host, table, &[Hook::Postrouting, Hook::Prerouting, Hook::Output], &[], &rules(content))
+    let filtering = (!content.ports.is_empty()).then_some(Hook::Input);
+    let hooks: Vec<_> =
+        [Hook::Postrouting, Hook::Prerouting, Hook::Output].into_iter().chain(filtering).collect();
+    replace(host, table, &hooks, &[], &rules(content))
 }
 
 /// Makes the table have exactly these chains, sets and rules, in one transaction. The table is replaced as a whole: it is small, and asking the
@@ -55,12 +62,9 @@ pub(super) fn replace(
     host.filter()?.execute(transaction.collect()).map_err(Error::io("set the pod network's nftables rules"))
 }
 
-/// Whether there is such a table: whoever flushes the packet filter takes it along.
-pub(super) fn exists(host: &Host, table: &str) -> Result<bool> {
-    match host.filter()?.execute(vec![(0, Message::get_table(table))]) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        found => found.map(|()| true).map_err(Error::io("look for the pod network's nftables rules")),
-    }
+/// How many rules the table has: whoever flushes it, or the whole ruleset, leaves fewer.
+pub(super) fn count_rules(host: &Host, table: &str) -> Result<usize> {
+    nft::count_rules(&host.filter()?, table).map_err(Error::io("list the pod network's nftables rules"))
 }
 
 /// Removes the table, if there is one.
@@ -76,16 +80,37 @@ pub(super) fn remove(host: &Host, table: &str) -> Result<()> {
 
 pub(super) fn rules(content: &Content) -> Rules {
     const MULTICAST: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(224, 0, 0, 0), 4);
-    let mut rules = Vec::new();
+    let mut rules = host_ports(content);
     for pods in &content.pods {
         for inside in content.cluster.iter().chain(&content.pods).chain([&MULTICAST]) {
             rules.push((Hook::Postrouting, [nft::from(*pods), nft::to(*inside), nft::accept()].concat()));
         }
         rules.push((Hook::Postrouting, [nft::from(*pods), nft::masquerade()].concat()));
     }
+    rules
+}
+
+/// Host ports answer to others, to the host at 127.0.0.1 too, and to their own pod.
+fn host_ports(content: &Content) -> Rules {
+    if content.ports.is_empty() {
+        return Rules::new();
+    }
+    let from_pod = || nft::through(&content.interfaces);
+    let mut rules = vec![
+        // Only the host itself means its loopback; a neighbour can send such a packet too.
+        (Hook::Prerouting, [nft::to(LOOPBACK), nft::accept()].concat()),
+        // `route_localnet` would let a pod reach what listens on the host's loopback, or pass for the host.
+        (Hook::Input, [from_pod(), nft::to(LOOPBACK), nft::not_redirected(), nft::discard()].concat()),
+        (Hook::Input, [from_pod(), nft::from(LOOPBACK), nft::discard()].concat()),
+    ];
     for hook in [Hook::Prerouting, Hook::Output] {
         rules.extend(content.ports.iter().map(|(address, port)| (hook, redirect(*address, port))));
     }
+    let pods: BTreeSet<Ipv4Net> = content.ports.iter().map(|(address, _)| (*address).into()).collect();
+    // A pod would keep its answer to either of these sources to itself.
+    let ways = pods.into_iter().flat_map(|pod| [(LOOPBACK, pod), (pod, pod)]);
+    let masqueraded = |(from, to)| [nft::from(from), nft::to(to), nft::masquerade()].concat();
+    rules.extend(ways.map(|way| (Hook::Postrouting, masqueraded(way))));
     rules
 }
 

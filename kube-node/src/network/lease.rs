@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use ipnet::Ipv4Net;
@@ -52,8 +52,8 @@ impl Leases {
         Ok(Self { dir: dir.to_owned(), taken, last })
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (IpAddr, &Lease)> {
-        self.taken.iter().map(|(address, lease)| (IpAddr::V4(*address), lease))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Ipv4Addr, &Lease)> {
+        self.taken.iter().map(|(address, lease)| (*address, lease))
     }
 
     pub(super) fn of(&self, sandbox: &str) -> Option<Ipv4Addr> {

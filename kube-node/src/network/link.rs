@@ -1,5 +1,7 @@
 //! Cables, addresses and routes.
 
+mod restore;
+
 use std::fs::File;
 use std::io;
 use std::net::Ipv4Addr;
@@ -21,6 +23,7 @@ use netlink_packet_route::route::{
 
 use super::netlink::{Part, Socket, within};
 use crate::{Error, Result};
+pub(super) use restore::HostEnd;
 
 /// The hardware address of every host end. Each cable is a network of its own, so they may be equal.
 const HOST_MAC: [u8; 6] = [0xee; 6];
@@ -31,30 +34,28 @@ const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
 /// One pod's cable.
 #[derive(Clone, Debug)]
 pub(super) struct Cable {
-    pub(super) host_interface: String,
+    pub(super) host: HostEnd,
     pub(super) interface: String,
     pub(super) netns: PathBuf,
-    pub(super) address: Ipv4Addr,
-    pub(super) gateway: Ipv4Addr,
     pub(super) mtu: u32,
 }
 
-impl Cable {
-    /// The pod's hardware address, made of its address as the reference plugins do.
-    fn mac(&self) -> [u8; 6] {
-        let [a, b, c, d] = self.address.octets();
-        [0x0a, 0x58, a, b, c, d]
-    }
+/// A pod's hardware address, made of its address as the reference plugins do.
+fn mac(address: Ipv4Addr) -> [u8; 6] {
+    let [a, b, c, d] = address.octets();
+    [0x0a, 0x58, a, b, c, d]
+}
 
+impl Cable {
     pub(super) fn mac_text(&self) -> String {
-        self.mac().map(|byte| format!("{byte:02x}")).join(":")
+        mac(self.host.address).map(|byte| format!("{byte:02x}")).join(":")
     }
 
     /// Both ends, the peer straight in the pod's namespace.
     fn veth(&self, netns: &File) -> Message {
-        let mut peer = link(0, &self.interface, self.mtu, self.mac());
+        let mut peer = link(0, &self.interface, self.mtu, mac(self.host.address));
         peer.attributes.push(LinkAttribute::NetNsFd(netns.as_raw_fd()));
-        let mut host = link(0, &self.host_interface, self.mtu, HOST_MAC);
+        let mut host = link(0, &self.host.interface, self.mtu, HOST_MAC);
         host.attributes.push(LinkAttribute::LinkInfo(vec![
             LinkInfo::Kind(InfoKind::Veth),
             LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer))),
@@ -62,31 +63,18 @@ impl Cable {
         Message::NewLink(host)
     }
 
-    fn host_end(&self, index: u32) -> Vec<(u16, Message)> {
-        let mut route = route(Ipv4Net::from(self.address), RouteType::Unicast, RouteScope::Link);
-        route.attributes.push(RouteAttribute::Oif(index));
-        route.attributes.push(RouteAttribute::PrefSource(RouteAddress::Inet(self.gateway)));
-        vec![
-            (CREATE, address(index, self.gateway)),
-            (0, up(index)),
-            // Not replaced: another pod's address stays that pod's, whatever the leases say.
-            (CREATE, Message::NewRoute(route)),
-            (REPLACE, neighbour(index, self.address, self.mac())),
-        ]
-    }
-
     fn pod_end(&self, index: u32, loopback: u32) -> Vec<(u16, Message)> {
-        let mut gateway = route(Ipv4Net::from(self.gateway), RouteType::Unicast, RouteScope::Link);
+        let mut gateway = route(Ipv4Net::from(self.host.gateway), RouteType::Unicast, RouteScope::Link);
         gateway.attributes.push(RouteAttribute::Oif(index));
         let mut default = route(Ipv4Net::default(), RouteType::Unicast, RouteScope::Universe);
-        default.attributes.push(RouteAttribute::Gateway(RouteAddress::Inet(self.gateway)));
+        default.attributes.push(RouteAttribute::Gateway(RouteAddress::Inet(self.host.gateway)));
         default.attributes.push(RouteAttribute::Oif(index));
         default.header.flags = RouteFlags::Onlink;
         vec![
             (0, up(loopback)),
-            (CREATE, address(index, self.address)),
+            (CREATE, Message::NewAddress(address(index, self.host.address))),
             (0, up(index)),
-            (REPLACE, neighbour(index, self.gateway, HOST_MAC)),
+            (REPLACE, neighbour(index, self.host.gateway, HOST_MAC)),
             (CREATE, Message::NewRoute(gateway)),
             (CREATE, Message::NewRoute(default)),
         ]
@@ -112,14 +100,14 @@ fn up(index: u32) -> Message {
     Message::SetLink(link)
 }
 
-fn address(index: u32, address: Ipv4Addr) -> Message {
+pub(super) fn address(index: u32, address: Ipv4Addr) -> AddressMessage {
     let mut message = AddressMessage::default();
     message.header.family = Inet;
     message.header.prefix_len = 32;
     message.header.index = index;
     message.attributes =
         vec![AddressAttribute::Local(address.into()), AddressAttribute::Address(address.into())];
-    Message::NewAddress(message)
+    message
 }
 
 fn neighbour(index: u32, address: Ipv4Addr, mac: [u8; 6]) -> Message {
@@ -134,7 +122,7 @@ fn neighbour(index: u32, address: Ipv4Addr, mac: [u8; 6]) -> Message {
     Message::NewNeighbour(message)
 }
 
-fn route(to: Ipv4Net, kind: RouteType, scope: RouteScope) -> RouteMessage {
+pub(super) fn route(to: Ipv4Net, kind: RouteType, scope: RouteScope) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header = RouteHeader {
         address_family: Inet,
@@ -147,6 +135,15 @@ fn route(to: Ipv4Net, kind: RouteType, scope: RouteScope) -> RouteMessage {
     };
     message.attributes = vec![RouteAttribute::Destination(RouteAddress::Inet(to.network()))];
     message
+}
+
+/// Where a route for IPv4 leads; `None` for a default route.
+pub(super) fn destination(route: &RouteMessage) -> Option<Ipv4Net> {
+    let to = route.attributes.iter().find_map(|attribute| match attribute {
+        RouteAttribute::Destination(RouteAddress::Inet(to)) => Some(*to),
+        _ => None,
+    })?;
+    Ipv4Net::new(to, route.header.destination_prefix_length).ok()
 }
 
 fn missing(interface: &str) -> io::Error {
@@ -169,45 +166,38 @@ impl Host {
         Socket::open(self.netns.as_deref(), Part::Netfilter).map_err(Error::io("open a netfilter socket"))
     }
 
-    /// Sets a kernel parameter by its path below `/proc/sys`, where its file shows the writer's namespace.
-    fn sysctl(&self, path: &str, value: &str) -> Result<()> {
-        let set = || std::fs::write(Path::new("/proc/sys").join(path), value);
+    /// Works on the file of a kernel parameter, by its path below `/proc/sys`, which shows the namespace of the thread.
+    fn with_sysctl<T: Send>(&self, path: &str, act: impl FnOnce(&Path) -> io::Result<T> + Send) -> Result<T> {
+        let act = || act(&Path::new("/proc/sys").join(path));
         let done = match &self.netns {
-            Some(netns) => within(netns, set),
-            None => set(),
+            Some(netns) => within(netns, act),
+            None => act(),
         };
-        done.map_err(Error::io(format!("set {path}")))
+        done.map_err(Error::io(format!("sysctl {path}")))
     }
 
-    /// Forwarding on, and the range without pods unreachable, so that packets to pods that are gone do not wander off to the default gateway.
-    pub(super) fn prepare(&self, range: Ipv4Net) -> Result<()> {
-        self.sysctl("net/ipv4/ip_forward", "1")?;
-        let unreachable = Message::NewRoute(route(range, RouteType::Unreachable, RouteScope::Universe));
-        let routes = self.routes()?;
-        routes.execute(vec![(REPLACE, unreachable)]).map_err(Error::io("add the range's route"))
+    /// Writes only what differs: writing `ip_forward` resets other parameters.
+    fn ensure_sysctl(&self, path: &str, value: &str) -> Result<()> {
+        self.with_sysctl(path, |file| match std::fs::read_to_string(file)?.trim() == value {
+            true => Ok(()),
+            false => std::fs::write(file, value),
+        })
     }
 
     /// Whether packets of others are passed on.
     pub(super) fn forwards(&self) -> Result<bool> {
-        let read = || std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward");
-        let value = match &self.netns {
-            Some(netns) => within(netns, read),
-            None => read(),
-        };
-        Ok(value.map_err(Error::io("read net/ipv4/ip_forward"))?.trim() != "0")
+        self.with_sysctl("net/ipv4/ip_forward", |file| Ok(std::fs::read_to_string(file)?.trim() != "0"))
     }
 
     pub(super) fn stop_forwarding(&self) -> Result<()> {
-        self.sysctl("net/ipv4/ip_forward", "0")
+        self.ensure_sysctl("net/ipv4/ip_forward", "0")
     }
 
-    /// Removes what [`prepare`](Self::prepare) made for a range.
+    /// Removes the unreachable route of a range.
     pub(super) fn forget(&self, range: Ipv4Net) -> Result<()> {
         let unreachable = Message::DelRoute(route(range, RouteType::Unreachable, RouteScope::Universe));
-        match self.routes()?.execute(vec![(0, unreachable)]) {
-            Err(error) if error.raw_os_error() == Some(rustix::io::Errno::SRCH.raw_os_error()) => Ok(()),
-            done => done.map_err(Error::io("remove the range's route")),
-        }
+        let removed = self.routes()?.execute_unless((0, unreachable), &[rustix::io::Errno::SRCH]);
+        removed.map_err(Error::io("remove the range's route"))
     }
 
     pub(super) fn has(&self, interface: &str) -> Result<bool> {
@@ -235,11 +225,8 @@ impl Host {
         };
         let mut link = LinkMessage::default();
         link.header.index = index;
-        match routes.execute(vec![(0, Message::DelLink(link))]) {
-            // The pod's namespace went in between, and its end took this one along.
-            Err(error) if error.raw_os_error() == Some(rustix::io::Errno::NODEV.raw_os_error()) => Ok(()),
-            done => done.map_err(failed),
-        }
+        // The pod's namespace may go in between, and its end takes this one along.
+        routes.execute_unless((0, Message::DelLink(link)), &[rustix::io::Errno::NODEV]).map_err(failed)
     }
 
     /// Makes the cable and both its ends' addresses and routes, or nothing.
@@ -252,18 +239,17 @@ impl Host {
             .and_then(|()| pod_end(cable).map_err(Error::io("set up the pod's end")));
         if set_up.is_err() {
             // A cable that is there counts as done, so half of one must not stay; the first error is the one to tell.
-            let _ = self.unplug(&cable.host_interface);
+            let _ = self.unplug(&cable.host.interface);
         }
         set_up
     }
 
     fn host_end(&self, routes: &Socket, cable: &Cable) -> Result<()> {
-        let name = &cable.host_interface;
-        // A packet that leaves where it came in (a pod's own Service) is meant to; telling the pod about a shorter way would be wrong.
-        self.sysctl(&format!("net/ipv4/conf/{name}/send_redirects"), "0")?;
+        let name = &cable.host.interface;
+        self.tune(&cable.host)?;
         let index = routes.index(name).and_then(|index| index.ok_or_else(|| missing(name)));
         index
-            .and_then(|index| routes.execute(cable.host_end(index)))
+            .and_then(|index| routes.execute(cable.host.messages(index)))
             .map_err(Error::io("set up the host's end"))
     }
 }

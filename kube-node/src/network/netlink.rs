@@ -76,6 +76,23 @@ impl Socket {
         }
     }
 
+    /// The name of an interface, `None` when it is gone.
+    pub(super) fn name(&self, index: u32) -> Option<String> {
+        net::netdevice::index_to_name(&self.0, index).ok()
+    }
+
+    /// Sends one message, for which these errors mean that there was nothing to do.
+    pub(super) fn execute_unless<M: NetlinkSerializable>(
+        &self,
+        message: (u16, M),
+        fine: &[Errno],
+    ) -> io::Result<()> {
+        match self.execute(vec![message]) {
+            Err(error) if Errno::from_io_error(&error).is_some_and(|errno| fine.contains(&errno)) => Ok(()),
+            done => done,
+        }
+    }
+
     /// Sends the messages, each with its flags beside `REQUEST` and `ACK`, in one packet, and fails with the first refusal. The kernel works
     /// while the packet is sent, so every answer is there when it has been.
     pub(super) fn execute<M: NetlinkSerializable>(&self, messages: Vec<(u16, M)>) -> io::Result<()> {
@@ -92,11 +109,25 @@ impl Socket {
         question: M,
         mut take: impl FnMut(M),
     ) -> io::Result<()> {
-        net::send(&self.0, &encode(flags, question), SendFlags::empty())?;
-        self.answers(|message| {
+        self.ask_raw(flags, question, |message| {
             let answer = NetlinkMessage::deserialize(message).map(NetlinkMessage::into_parts);
             if let Ok((_, NetlinkPayload::InnerMessage(answer))) = answer {
                 take(answer);
+            }
+        })
+    }
+
+    /// Sends a question, and hands on the bytes of every message of the answer but its end.
+    pub(super) fn ask_raw(
+        &self,
+        flags: u16,
+        question: impl NetlinkSerializable,
+        mut take: impl FnMut(&[u8]),
+    ) -> io::Result<()> {
+        net::send(&self.0, &encode(flags, question), SendFlags::empty())?;
+        self.answers(|message| {
+            if !matches!(kind(message), Some(ERROR | DONE)) {
+                take(message);
             }
         })
     }
@@ -142,9 +173,13 @@ fn messages(mut packet: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+fn kind(message: &[u8]) -> Option<u16> {
+    message.get(4..6).and_then(<[u8]>::first_chunk).map(|kind| u16::from_ne_bytes(*kind))
+}
+
 /// What a message refuses, if it does.
 fn refused(message: &[u8]) -> Option<io::Error> {
-    let kind = message.get(4..6).and_then(<[u8]>::first_chunk).map(|kind| u16::from_ne_bytes(*kind))?;
+    let kind = kind(message)?;
     let code =
         message.get(HEADER..).and_then(<[u8]>::first_chunk).map_or(0, |code| i32::from_ne_bytes(*code));
     let refuses = matches!(kind, ERROR | DONE) && code < 0;

@@ -1,5 +1,6 @@
 //! nftables messages and expressions in the kernel's encoding (`linux/netfilter/nf_tables.h`), as many as the pod network's table needs.
 
+mod list;
 mod set;
 
 use std::net::Ipv4Addr;
@@ -7,6 +8,7 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED, NetlinkSerializable};
 
+pub(super) use list::{Chain, chains, compares, count_rules, generation};
 pub(super) use set::{Set, from_none_of};
 
 /// The subsystem of nftables, and the messages around a transaction.
@@ -14,7 +16,7 @@ const SUBSYSTEM: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 /// `NFPROTO_IPV4`.
-const IPV4: u8 = 2;
+pub(super) const IPV4: u8 = 2;
 /// Registers: the verdict, and the first of those for data.
 const VERDICT: u32 = 0;
 const DATA: u32 = 1;
@@ -97,11 +99,6 @@ impl Message {
 
     pub(super) fn new_table(name: &str) -> Self {
         Self::new(0, vec![text(1, name)])
-    }
-
-    /// Asks for a table, outside of a transaction.
-    pub(super) fn get_table(name: &str) -> Self {
-        Self::new(1, vec![text(1, name)])
     }
 
     pub(super) fn delete_table(name: &str) -> Self {
@@ -187,10 +184,12 @@ fn load<const N: usize>(register: u32, data: [u8; N]) -> DefaultNla {
     expression("immediate", &[number(1, register), value(2, data)])
 }
 
+fn masked(mask: [u8; 4]) -> DefaultNla {
+    expression("bitwise", &[number(1, DATA), number(2, DATA), number(3, 4), value(4, mask), value(5, [0; 4])])
+}
+
 fn address_in(offset: u32, range: Ipv4Net) -> Expressions {
-    let mask = bytes(1, range.netmask().octets());
-    let masked = [number(1, DATA), number(2, DATA), number(3, 4), nested(4, &[mask]), value(5, [0; 4])];
-    vec![payload(1, offset, 4), expression("bitwise", &masked), equals(range.network().octets())]
+    vec![payload(1, offset, 4), masked(range.netmask().octets()), equals(range.network().octets())]
 }
 
 /// The packet comes from `range`.
@@ -201,6 +200,22 @@ pub(super) fn from(range: Ipv4Net) -> Expressions {
 /// The packet goes to `range`.
 pub(super) fn to(range: Ipv4Net) -> Expressions {
     address_in(16, range)
+}
+
+/// The packet came in by an interface whose name begins with `prefix`.
+pub(super) fn through(prefix: &str) -> Expressions {
+    const INPUT_NAME: u32 = 6;
+    let name = nested(3, &[DefaultNla::new(1, prefix.as_bytes().to_vec())]);
+    let load = expression("meta", &[number(1, DATA), number(2, INPUT_NAME)]);
+    vec![load, expression("cmp", &[number(1, DATA), number(2, 0), name])]
+}
+
+/// The destination of the packet's connection was not rewritten.
+pub(super) fn not_redirected() -> Expressions {
+    const STATUS: u32 = 2;
+    const DESTINATION_REWRITTEN: u32 = 1 << 5;
+    let load = expression("ct", &[number(1, DATA), number(2, STATUS)]);
+    vec![load, masked(DESTINATION_REWRITTEN.to_ne_bytes()), equals([0; 4])]
 }
 
 /// The packet goes to an address of this host (route type 2, local).

@@ -1,17 +1,21 @@
 //! The seam's methods.
 
+mod audit;
+
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use ipnet::{IpNet, Ipv4Net};
 use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::config::NetworkConfig;
 use super::filter::{self, Content};
 use super::lease::Leases;
-use super::link::{Cable, Host};
+use super::link::{Cable, Host, HostEnd};
 use super::undo::Changes;
 use crate::seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, Protocol};
 use crate::{Error, Result};
@@ -19,6 +23,13 @@ use crate::{Error, Result};
 /// The built-in pod network; see [the module's documentation](super).
 #[derive(Debug)]
 pub struct RoutedNetwork {
+    inner: Arc<Inner>,
+    /// Runs from the first `configure` on.
+    audit: OnceLock<AbortOnDropHandle<()>>,
+}
+
+#[derive(Debug)]
+struct Inner {
     config: NetworkConfig,
     host: Host,
     state: Mutex<State>,
@@ -45,7 +56,7 @@ impl RoutedNetwork {
         let leases = Leases::open(&dir).map_err(Error::io(format!("read {}", dir.display())))?;
         let host = Host { netns: config.host_netns.clone() };
         let state = State { leases, adding: BTreeSet::new(), ranges: Vec::new(), applied: None };
-        Ok(Self { config, host, state: Mutex::new(state) })
+        Ok(Self { inner: Arc::new(Inner { config, host, state: Mutex::new(state) }), audit: OnceLock::new() })
     }
 
     /// Takes back what was changed on the host, by earlier processes too: the table, the routes of the node's ranges, and forwarding if it
@@ -54,16 +65,19 @@ impl RoutedNetwork {
     /// # Errors
     /// When the kernel refuses.
     pub async fn cleanup(&self) -> Result<()> {
-        let mut state = self.state.lock().await;
+        let mut state = self.inner.state.lock().await;
         (state.ranges, state.applied) = (Vec::new(), None);
-        let (name, dir) = (self.config.name.clone(), self.config.state_dir.clone());
-        self.on_host(move |host| {
-            filter::remove(host, &name)?;
-            Changes::undo(&dir, host)
-        })
-        .await
+        let (name, dir) = (self.inner.config.name.clone(), self.inner.config.state_dir.clone());
+        self.inner
+            .on_host(move |host| {
+                filter::remove(host, &name)?;
+                Changes::undo(&dir, host)
+            })
+            .await
     }
+}
 
+impl Inner {
     /// Does something that waits for the kernel where that holds nobody up.
     async fn on_host<T: Send + 'static>(
         &self,
@@ -74,23 +88,27 @@ impl RoutedNetwork {
         done.map_err(|error| Error::Failed(format!("change the pod network: {error}")))?
     }
 
+    /// The beginning of the host ends' names.
+    fn prefix(&self) -> String {
+        self.config.name.chars().take(4).collect()
+    }
+
     /// The host end's name: from the sandbox, so that it can be found again without a record.
     fn host_interface(&self, sandbox: &str) -> String {
-        let prefix: String = self.config.name.chars().take(4).collect();
         let hash = Sha256::digest(sandbox.as_bytes());
-        hash.iter().take(5).fold(prefix, |name, byte| name + &format!("{byte:02x}"))
+        hash.iter().take(5).fold(self.prefix(), |name, byte| name + &format!("{byte:02x}"))
     }
 
     /// Brings the table up to date with ranges and leases.
     async fn apply(&self, state: &mut State) -> Result<()> {
-        let ports = state.leases.iter().flat_map(|(address, lease)| {
-            let IpAddr::V4(address) = address else { return Vec::new() };
-            lease.ports.iter().map(|port| (address, port.clone())).collect()
-        });
+        let ports = state.leases.iter();
+        let ports =
+            ports.flat_map(|(address, lease)| lease.ports.iter().map(move |port| (address, port.clone())));
         let content = Content {
             pods: state.ranges.clone(),
             cluster: ipv4(&self.config.cluster_cidrs),
             ports: ports.collect(),
+            interfaces: self.prefix(),
         };
         if state.applied.as_ref() != Some(&content) {
             state.applied = None;
@@ -152,36 +170,34 @@ impl NetworkPlugin for RoutedNetwork {
         if ranges.is_empty() && !pod_cidrs.is_empty() {
             return Err(Error::Unsupported("a pod network without IPv4"));
         }
-        let mut state = self.state.lock().await;
-        let (wanted, dir) = (ranges.clone(), self.config.state_dir.clone());
-        self.on_host(move |host| {
-            Changes::note(&dir, host, &wanted)?;
-            wanted.into_iter().try_for_each(|range| host.prepare(range))
-        })
-        .await?;
+        let mut state = self.inner.state.lock().await;
+        let (wanted, dir) = (ranges.clone(), self.inner.config.state_dir.clone());
+        self.inner.on_host(move |host| Changes::note(&dir, host, &wanted)).await?;
         state.ranges = ranges;
-        self.reclaim(&mut state).await?;
-        self.apply(&mut state).await
+        self.audit
+            .get_or_init(|| AbortOnDropHandle::new(tokio::spawn(audit::run(Arc::downgrade(&self.inner)))));
+        self.inner.reclaim(&mut state).await?;
+        self.inner.apply(&mut state).await?;
+        self.inner.restore_host(&state).await
     }
 
     async fn add(&self, pod: &PodNetwork) -> Result<NetworkStatus> {
-        let (address, gateway) = self.reserve(pod).await?;
-        let host_interface = self.host_interface(&pod.sandbox.0);
+        let (address, gateway) = self.inner.reserve(pod).await?;
+        let host_interface = self.inner.host_interface(&pod.sandbox.0);
+        let has_ports = !pod.port_mappings.is_empty();
         let cable = Cable {
-            host_interface: host_interface.clone(),
+            host: HostEnd { interface: host_interface.clone(), address, gateway, has_ports },
             interface: pod.interface.clone(),
             netns: pod.netns.clone(),
-            address,
-            gateway,
-            mtu: self.config.mtu,
+            mtu: self.inner.config.mtu,
         };
         let mac = cable.mac_text();
-        let plug = move |host: &Host| match host.has(&cable.host_interface)? {
+        let plug = move |host: &Host| match host.has(&cable.host.interface)? {
             true => Ok(()),
             false => host.plug(&cable),
         };
-        let plugged = self.on_host(plug).await;
-        self.state.lock().await.adding.remove(&pod.sandbox.0);
+        let plugged = self.inner.on_host(plug).await;
+        self.inner.state.lock().await.adding.remove(&pod.sandbox.0);
         plugged?;
         Ok(NetworkStatus {
             ips: vec![IpNet::V4(Ipv4Net::from(address))],
@@ -193,28 +209,29 @@ impl NetworkPlugin for RoutedNetwork {
 
     async fn remove(&self, pod: &PodNetwork) -> Result<()> {
         // The cable first: an address is free only when nobody answers to it any more.
-        let interface = self.host_interface(&pod.sandbox.0);
-        self.on_host(move |host| host.unplug(&interface)).await?;
-        let mut state = self.state.lock().await;
+        let interface = self.inner.host_interface(&pod.sandbox.0);
+        self.inner.on_host(move |host| host.unplug(&interface)).await?;
+        let mut state = self.inner.state.lock().await;
         state.adding.remove(&pod.sandbox.0);
         state.leases.release(&pod.sandbox.0)?;
-        self.apply(&mut state).await
+        self.inner.apply(&mut state).await
     }
 
     async fn check(&self, pod: &PodNetwork) -> Result<()> {
-        let interface = self.host_interface(&pod.sandbox.0);
-        if self.state.lock().await.leases.of(&pod.sandbox.0).is_none() {
+        let interface = self.inner.host_interface(&pod.sandbox.0);
+        if self.inner.state.lock().await.leases.of(&pod.sandbox.0).is_none() {
             return Err(Error::Failed("the sandbox has no address".to_owned()));
         }
-        self.on_host(move |host| match host.has(&interface)? {
-            true => Ok(()),
-            false => Err(Error::Failed(format!("interface {interface} is gone"))),
-        })
-        .await
+        self.inner
+            .on_host(move |host| match host.has(&interface)? {
+                true => Ok(()),
+                false => Err(Error::Failed(format!("interface {interface} is gone"))),
+            })
+            .await
     }
 
     async fn ready(&self) -> Result<NetworkReady> {
-        if self.state.lock().await.ranges.is_empty() {
+        if self.inner.state.lock().await.ranges.is_empty() {
             return Ok(NetworkReady {
                 ready: false,
                 reason: "NoPodCIDR".to_owned(),

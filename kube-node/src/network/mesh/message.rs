@@ -21,7 +21,7 @@ use super::entry::{Entry, Link, Mac, Step, Tunnel};
 use super::plan::Way;
 
 /// By which our routes are known: a number that no routing program has.
-const OURS: RouteProtocol = RouteProtocol::Other(107);
+const OURS: RouteProtocol = RouteProtocol::Other(crate::network::MESH_ROUTES);
 
 /// What takes a step, with its flags. `tunnel` is the number of the tunnel's interface.
 pub(super) fn step(step: Step, tunnel: u32) -> (u16, Message) {
@@ -122,11 +122,7 @@ fn gateway_of(route: &RouteMessage) -> Option<Ipv4Addr> {
 /// Where a route of the main table leads, and whether it is one of ours.
 pub(super) fn range_of(route: &RouteMessage) -> Option<(Ipv4Net, bool)> {
     let header = &route.header;
-    let to = route.attributes.iter().find_map(|attribute| match attribute {
-        RouteAttribute::Destination(RouteAddress::Inet(to)) => Some(*to),
-        _ => None,
-    })?;
-    let to = Ipv4Net::new(to, header.destination_prefix_length).ok()?;
+    let to = crate::network::link::destination(route)?;
     (header.table == RouteHeader::RT_TABLE_MAIN).then_some((to, header.protocol == OURS))
 }
 

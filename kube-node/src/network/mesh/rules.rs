@@ -33,7 +33,7 @@ impl Table {
     pub(super) fn apply(&self, config: &MeshConfig, wanted: Wanted) -> Result<()> {
         let (mut applied, host) = (self.0.lock(), host(config));
         let is_known = applied.as_ref() == Some(&wanted);
-        if is_known && (wanted.rules.is_empty() || filter::exists(&host, TABLE)?) {
+        if is_known && (wanted.rules.is_empty() || filter::count_rules(&host, TABLE)? == wanted.rules.len()) {
             return Ok(());
         }
         *applied = None;
@@ -79,7 +79,7 @@ pub(super) fn rules(config: &MeshConfig, machines: &BTreeMap<String, Machine>, h
         wanted.rules = guard(config.port, &own.ranges, &cluster);
     }
     if config.masquerade {
-        let content = Content { pods: own.ranges.clone(), cluster, ports: Vec::new() };
+        let content = Content { pods: own.ranges.clone(), cluster, ..Content::default() };
         wanted.rules.extend(filter::rules(&content));
     }
     wanted
