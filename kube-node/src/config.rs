@@ -21,6 +21,10 @@ pub struct Config {
     pub file_check: Duration,
     /// Directory for container logs, this agent's alone: it removes those of pods that it does not have. Default `/var/log/pods`.
     pub log_dir: PathBuf,
+    /// Folder for a link to each container's log, where log collectors look: `/var/log/containers` on a usual node; default none.
+    pub container_log_links: Option<PathBuf>,
+    /// Folder that the [`KubeletServer`](crate::KubeletServer) serves at `/logs/`: `/var/log` on a usual node; default none.
+    pub system_log_dir: Option<PathBuf>,
     /// How long a container's log may get before another one is begun, in bytes; default 10 MiB.
     pub container_log_max_size: u64,
     /// How many logs of a container there are at most, the current one among them; default 5, at least 2.
@@ -49,7 +53,8 @@ pub struct Config {
     pub cluster_dns: Vec<IpAddr>,
     /// The cluster's domain; default `cluster.local`.
     pub cluster_domain: String,
-    /// The resolv.conf that pods inherit from; default `/etc/resolv.conf`.
+    /// The resolv.conf that pods inherit from, read for each new sandbox; default `/etc/resolv.conf`. Servers on the loopback, as systemd-resolved's
+    /// stub, are replaced by those behind them.
     pub resolv_conf: PathBuf,
     /// How many pods the node takes; default 110.
     pub max_pods: u32,
@@ -75,6 +80,8 @@ pub struct Config {
     pub shutdown_grace: ShutdownGrace,
     /// Port of the [`KubeletServer`](crate::KubeletServer), told to the API server; default 10250, 0 for none.
     pub kubelet_port: u16,
+    /// Whether that server also answers those whom the API server knows (TokenReview) and allows (SubjectAccessReview); default false.
+    pub webhook_auth: bool,
     /// Version to report, `v…`; default the level of the API that is spoken.
     pub version: String,
     /// Time between two renewals of the Lease; default 10 s.
@@ -119,6 +126,8 @@ impl Default for Config {
             static_pod_path: None,
             file_check: Duration::from_secs(20),
             log_dir: PathBuf::from("/var/log/pods"),
+            container_log_links: None,
+            system_log_dir: None,
             container_log_max_size: 10 << 20,
             container_log_max_files: 5,
             container_log_check: Duration::from_secs(10),
@@ -145,6 +154,7 @@ impl Default for Config {
             eviction_pressure_transition: Duration::from_secs(300),
             shutdown_grace: ShutdownGrace::default(),
             kubelet_port: 10250,
+            webhook_auth: false,
             version: "v1.35.0".to_owned(),
             lease_renew: Duration::from_secs(10),
             lease_duration: Duration::from_secs(40),

@@ -106,7 +106,7 @@
 //!   volumes on this node; `probe` watches over them; [`log`] reads what they print.
 //! - `testing` (feature): what every implementation of a seam has to pass, with a network and a driver in
 //!   memory.
-//! - `stats` says what the node, its pods and their containers use.
+//! - `stats` says what the node, its pods and their containers use, and `metrics` what the agent does.
 //! - `node` keeps the Node object and its Lease; `events` tells `kubectl describe`; `files` writes state
 //!   whole; `rpc` speaks gRPC on sockets.
 
@@ -125,6 +125,7 @@ pub mod identity;
 pub mod image;
 mod kernel;
 pub mod log;
+mod metrics;
 pub mod network;
 mod node;
 mod objects;

@@ -256,7 +256,7 @@ impl Dispatcher {
 
     /// Gives everything of the runtime that no pod owns to workers that clean up.
     pub(super) async fn audit(&mut self) -> Result<()> {
-        let runtime = Arc::clone(&self.context.runtime);
+        let (runtime, began) = (Arc::clone(&self.context.runtime), tokio::time::Instant::now());
         let mut strays: HashMap<String, Pod> = HashMap::new();
         for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
             strays.insert(
@@ -278,6 +278,7 @@ impl Dispatcher {
             self.workers.contains_key(uid) || strays.contains_key(uid) || self.unreadable.contains(uid)
         };
         logs::remove_orphans(&self.context.config, exists).await;
+        self.context.metrics.relisted(began, exists);
         self.context.devices.retain(exists);
         self.context.claims.retain(exists);
         for (uid, pod) in strays {

@@ -26,8 +26,8 @@ use crate::{
     claims::Claims,
     config::{Config, Files},
     devices::Devices,
-    dns,
     events::Recorder,
+    metrics::Metrics,
     node::{Heartbeat, Machine},
     objects::Objects,
     packed::Model,
@@ -63,6 +63,7 @@ pub struct Agent {
     /// Who tells when the machine is about to go.
     machine: Option<Arc<dyn ShutdownSource>>,
     claims: Arc<Claims>,
+    metrics: Metrics,
 }
 
 /// What the parts of an agent tell each other.
@@ -104,6 +105,7 @@ impl Agent {
             given: Vec::new(),
             machine: None,
             claims,
+            metrics: Metrics::default(),
         })
     }
 
@@ -133,7 +135,7 @@ impl Agent {
     /// The node's HTTP interface for those who are `allowed`, which knows the agent's pods.
     pub fn server(&self, allowed: Allowed) -> KubeletServer {
         let server = KubeletServer::new(Arc::clone(&self.runtime), self.clock, allowed);
-        server.with_agent(self.table.clone(), Arc::clone(&self.config))
+        server.with_agent(self.table.clone(), Arc::clone(&self.config), self.metrics.clone(), &self.client)
     }
 
     /// Runs until shutdown; containers stay.
@@ -182,6 +184,7 @@ impl Agent {
             let mirroring = mirrors.keep(&self.client, node, &context.events);
             let mirroring = shutdown.run_until_cancelled(mirroring);
             let rotating = logs::rotate(&*self.runtime, self.clock, &self.config);
+            let rotating = futures::future::join(rotating, logs::keep_links(&*self.runtime, &self.config));
             let rotating = shutdown.run_until_cancelled(rotating);
             let (images, requests) = Reclaim::new();
             let collecting = shutdown.run_until_cancelled(collector.run(requests));
@@ -228,6 +231,7 @@ impl Agent {
         let events = context.events.clone();
         Evictor {
             readings: Box::new(readings),
+            metrics: self.metrics.clone(),
             config,
             clock: self.clock,
             events,
@@ -276,7 +280,6 @@ impl Agent {
         shutdown: &CancellationToken,
     ) -> Context {
         let objects = Objects::new(self.client.clone(), &self.config.node_name, shutdown.clone());
-        let resolv = tokio::fs::read_to_string(&self.config.resolv_conf).await.unwrap_or_default();
         Context {
             client: self.client.clone(),
             runtime: Arc::clone(&self.runtime),
@@ -293,12 +296,12 @@ impl Agent {
             objects,
             facts: NodeFacts { node_ips: self.config.node_ips.clone(), runtime: name },
             capacity: self.config.capacity.unwrap_or(machine.capacity),
-            host_dns: dns::parse_resolv_conf(&resolv),
             random: Mutex::new(fastrand::Rng::with_seed(self.config.seed)),
             pressures,
             devices,
             closing,
             stages: Stages::default(),
+            metrics: self.metrics.clone(),
             model: Model::default(),
             claims: Arc::clone(&self.claims),
             config: Arc::clone(&self.config),

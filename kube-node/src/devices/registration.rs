@@ -1,6 +1,6 @@
 //! The socket that plugins register on.
 
-use std::{path::Path, sync::Arc};
+use std::{os::unix::fs::FileTypeExt, path::Path, sync::Arc};
 
 use async_trait::async_trait;
 use hyper::body::Incoming;
@@ -23,9 +23,15 @@ use crate::{
 pub(super) const SOCKET: &str = "kubelet.sock";
 const METHOD: &str = "/v1beta1.Registration/Register";
 
-/// Listens in `folder`, where plugins have their sockets too. What an earlier agent left is replaced, which plugins take for a reason to register
-/// again.
+/// Listens in `folder`, where plugins have their sockets too. These are removed: plugins watch either their own socket or ours, and register again
+/// when it goes.
 pub(super) fn listen(folder: &Path) -> Result<UnixListener> {
+    let entries = folder.read_dir().into_iter().flatten().flatten();
+    for socket in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket())) {
+        if let Err(error) = std::fs::remove_file(socket.path()) {
+            tracing::warn!(socket = %socket.path().display(), %error, "failed to remove a device plugin's socket");
+        }
+    }
     rpc::listen(&folder.join(SOCKET))
 }
 

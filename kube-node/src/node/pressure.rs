@@ -55,7 +55,7 @@ pub(crate) struct Crossed {
 }
 
 /// The signals' names, in the order of [`EvictionHard::thresholds`].
-const SIGNALS: [&str; 6] = [
+pub(crate) const SIGNALS: [&str; 6] = [
     "memory.available",
     "nodefs.available",
     "nodefs.inodesFree",
@@ -92,6 +92,31 @@ impl Default for EvictionHard {
 
 impl EvictionHard {
     const NONE: Self = Self { thresholds: [None; 6] };
+
+    /// The thresholds as `evictionHard` of a `KubeletConfiguration` has them.
+    #[must_use]
+    pub fn by_signal(&self) -> std::collections::BTreeMap<&'static str, String> {
+        let text = |threshold| match threshold {
+            Threshold::Share(share) => format!("{}%", (share * 1e8).round() / 1e6),
+            Threshold::Amount(amount) if amount > 0 && amount % (1 << 20) == 0 => {
+                format!("{}Mi", amount >> 20)
+            }
+            Threshold::Amount(amount) => amount.to_string(),
+        };
+        SIGNALS
+            .into_iter()
+            .zip(self.thresholds)
+            .filter_map(|(signal, least)| Some((signal, text(least?))))
+            .collect()
+    }
+
+    /// How many bytes would have to be free on a file system of this size, with pods and images, if `free` are too few.
+    #[must_use]
+    pub fn disk_shortage(&self, free: u64, size: u64) -> Option<u64> {
+        let of_disks =
+            SIGNALS.iter().zip(self.thresholds).filter(|(signal, _)| signal.ends_with("fs.available"));
+        of_disks.filter_map(|(_, threshold)| threshold?.missed(Left { free, all: size })).max()
+    }
 
     /// The thresholds that are crossed.
     pub(crate) fn crossed(&self, left: &Signals) -> Vec<Crossed> {

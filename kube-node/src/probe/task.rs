@@ -8,6 +8,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 use super::{Counter, Target};
 use crate::{
     events::{Level, Recorder},
+    metrics::{Metrics, Probed},
     seam::ContainerId,
 };
 
@@ -52,6 +53,7 @@ pub(crate) struct Prober {
     /// The container as events name it.
     pub(crate) about: ObjectReference,
     pub(crate) events: Recorder,
+    pub(crate) metrics: Metrics,
     pub(crate) verdicts: mpsc::Sender<Verdict>,
 }
 
@@ -89,6 +91,12 @@ fn seconds(n: Option<i32>, default: i32) -> Duration {
 }
 
 impl Prober {
+    fn probed(&self, kind: VerdictKind) -> Probed {
+        let ObjectReference { namespace, name, uid, .. } = self.about.clone();
+        let [namespace, pod, uid] = [namespace, name, uid].map(Option::unwrap_or_default);
+        Probed { namespace, pod, uid, container: self.target.container.name.clone(), kind: kind.as_str() }
+    }
+
     async fn run(self, probe: Probe, kind: VerdictKind, spread: f64) {
         let period = seconds(probe.period_seconds, 10).max(Duration::from_secs(1));
         tokio::time::sleep(seconds(probe.initial_delay_seconds, 0) + period.mul_f64(spread.clamp(0.0, 1.0)))
@@ -98,9 +106,12 @@ impl Prober {
         let mut counter =
             Counter::new(probe.success_threshold.unwrap_or(1), probe.failure_threshold.unwrap_or(3));
         let mut may_be_early = kind == VerdictKind::Readiness;
+        let probed = self.probed(kind);
         loop {
             ticks.tick().await;
+            let began = tokio::time::Instant::now();
             let result = self.target.probe(&probe).await;
+            self.metrics.probed(&probed, result.is_ok(), began.elapsed());
             // The first attempt usually comes before the program listens, which should not cost it a whole period.
             if std::mem::take(&mut may_be_early) && result.is_err() {
                 ticks.reset_after(Duration::from_secs(1));

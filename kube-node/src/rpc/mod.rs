@@ -2,6 +2,7 @@
 //!
 //! `link` asks on a socket, `server` answers on one.
 
+mod authority;
 mod link;
 mod server;
 

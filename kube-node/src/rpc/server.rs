@@ -12,6 +12,8 @@ use crate::{Error, Result};
 
 /// How many connections a server has at a time; others wait.
 const CONNECTIONS: usize = 256;
+/// Bytes of a connection that wait for the server.
+const BUFFER: usize = 32 << 10;
 
 /// Listens on a socket, in the place of what an earlier agent left there.
 pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
@@ -40,8 +42,15 @@ pub(crate) async fn serve<F>(
                         let answer = answer(request);
                         async move { Ok::<_, Infallible>(answer.await) }
                     });
-                    let connection = http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service);
-                    connections.spawn(async move { drop(connection.await) });
+                    connections.spawn(async move {
+                        let ((from, to), (stripped, passed)) = (stream.into_split(), tokio::io::simplex(BUFFER));
+                        let io = TokioIo::new(tokio::io::join(stripped, to));
+                        let connection = http2::Builder::new(TokioExecutor::new()).serve_connection(io, service);
+                        tokio::select! {
+                            _ = connection => {}
+                            _ = super::authority::strip(from, passed) => {}
+                        }
+                    });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");

@@ -9,10 +9,22 @@
 //! | `/portForward/NAMESPACE/POD` | connects to ports of the pod's loopback, over SPDY or a WebSocket |
 //! | `/stats/summary` | what the node, its pods, their containers and volumes use; with `only_cpu_and_memory=true` no more than that |
 //! | `/metrics/resource` | CPU and memory of the same as metrics, which autoscaling goes by |
-//! | `/metrics/cadvisor`, `/metrics` | more of containers, and of the agent, for monitoring |
+//! | `/metrics/cadvisor`, `/metrics`, `/metrics/probes` | more of containers, of the agent and of probes, for monitoring |
+//! | `/pods`, `/configz` | the node's pods as a `PodList`, and its settings as a `KubeletConfiguration` |
+//! | `/logs/` | the files of [`Config::system_log_dir`]; links that lead out of it are not followed |
 //!
-//! The caller terminates TLS and puts a [`Peer`] among a request's extensions for a client whose certificate it has verified; without one
-//! a request is refused with 401, with one that is not allowed with 403. There is no anonymous access and no unencrypted read-only port.
+//! # Authentication and authorization
+//! The caller terminates TLS and puts a [`Peer`] among a request's extensions for a client whose certificate it has verified. Those that are
+//! [`Allowed`] may do everything. With [`Config::webhook_auth`] the API server decides about the others, and about bearer tokens: a TokenReview, kept
+//! for 2 min, and a SubjectAccessReview, kept for 5 min (refusals for 30 s). Everybody else gets 401 or 403. There is no anonymous access and no
+//! unencrypted read-only port.
+//!
+//! | path | verb | subresource of `nodes` |
+//! |---|---|---|
+//! | `/metrics…`, `/stats/…`, `/logs/…` | `get` | `metrics`, `stats`, `log` |
+//! | `/pods`, `/configz` | `get` | `pods`, `configz`, or `proxy` |
+//! | `/containerLogs/…` | `get` | `proxy` |
+//! | `/exec/…`, `/attach/…`, `/portForward/…` | `create`, also for a WebSocket's GET | `proxy` |
 //!
 //! # Measurements
 //! CPU time and memory are those of the moment; `usageNanoCores` is a mean of 10 s or more. Files of volumes and logs are counted once a minute
@@ -30,15 +42,19 @@
 //!
 //! Any other answer to a request that asked for an upgrade closes the connection: what follows on it is never looked at.
 
+mod about;
 mod attach;
+mod auth;
 mod channel;
 mod choice;
 mod exec;
 mod find;
 mod forward;
+mod guard;
 mod logs;
 mod route;
 mod stats;
+mod system_logs;
 mod upgrade;
 
 use std::convert::Infallible;
@@ -56,6 +72,7 @@ use tower::Service;
 
 use crate::agent::PodTable;
 use crate::config::Config;
+use crate::metrics::Metrics;
 use crate::seam::Runtime;
 use crate::stats::Collector;
 use crate::{Clock, Error};
@@ -100,8 +117,16 @@ pub struct KubeletServer {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
     allowed: Arc<Allowed>,
-    pods: Option<PodTable>,
+    agent: Option<Arc<OfAgent>>,
     stats: Arc<Collector>,
+}
+
+/// What only the server of an agent has.
+struct OfAgent {
+    pods: PodTable,
+    config: Arc<Config>,
+    metrics: Metrics,
+    reviewer: Option<auth::Reviewer>,
 }
 
 impl std::fmt::Debug for KubeletServer {
@@ -115,14 +140,22 @@ impl KubeletServer {
     /// that of [`Agent::server`](crate::Agent::server) says why they wait.
     pub fn new(runtime: Arc<dyn Runtime>, clock: Clock, allowed: Allowed) -> Self {
         let stats = Arc::new(Collector::new(Arc::clone(&runtime), clock, None));
-        Self { runtime, clock, allowed: Arc::new(allowed), pods: None, stats }
+        Self { runtime, clock, allowed: Arc::new(allowed), agent: None, stats }
     }
 
     /// Knows the agent's pods and settings too.
-    pub(crate) fn with_agent(self, pods: PodTable, config: Arc<Config>) -> Self {
-        let agent = Some((config, pods.clone()));
-        let stats = Arc::new(Collector::new(Arc::clone(&self.runtime), self.clock, agent));
-        Self { pods: Some(pods), stats, ..self }
+    pub(crate) fn with_agent(
+        self,
+        pods: PodTable,
+        config: Arc<Config>,
+        metrics: Metrics,
+        client: &kube::Client,
+    ) -> Self {
+        let measured = Some((Arc::clone(&config), pods.clone()));
+        let stats = Arc::new(Collector::new(Arc::clone(&self.runtime), self.clock, measured));
+        let reviewer =
+            config.webhook_auth.then(|| auth::Reviewer::new(client.clone(), config.node_name.clone()));
+        Self { agent: Some(Arc::new(OfAgent { pods, config, metrics, reviewer })), stats, ..self }
     }
 
     /// The code of an async function belongs to whoever polls it: boxed in a function without parameters it is compiled here, once.
@@ -143,24 +176,30 @@ impl KubeletServer {
             Ok(route) => route,
             Err(status) => return text(status, status.canonical_reason().unwrap_or_default()),
         };
-        match parts.extensions.get::<Peer>() {
-            None => return text(StatusCode::UNAUTHORIZED, "Unauthorized"),
-            Some(peer) if !self.allowed.allows(peer) => {
-                return text(StatusCode::FORBIDDEN, &format!("Forbidden (user={})", peer.user));
-            }
-            Some(_) => {}
+        if let Some(refusal) = self.refusal(&parts, route.access()).await {
+            return refusal;
         }
+        let (agent, not_found) = (self.agent.as_deref(), || Ok(text(StatusCode::NOT_FOUND, "Not Found")));
         let answered = match route {
             Route::Health => return text(StatusCode::OK, "ok"),
             Route::Logs(at, parameters) => {
-                let pod = self.pods.as_ref().map(|pods| pods.find(&at.namespace, &at.pod));
+                let pod = agent.map(|agent| agent.pods.find(&at.namespace, &at.pod));
                 logs::answer(&*self.runtime, &at, pod, &parameters, self.clock.now()).await
             }
             Route::Exec(at, request) => {
-                let pod = self.pods.as_ref().and_then(|pods| pods.find(&at.namespace, &at.pod));
+                let pod = agent.and_then(|agent| agent.pods.find(&at.namespace, &at.pod));
                 exec::answer(&*self.runtime, &at, pod, request, parts).await
             }
-            Route::Stats(page) => stats::answer(page, &self.stats, &*self.runtime).await,
+            Route::Stats(page) => {
+                let metrics = agent.map(|agent| agent.metrics.clone()).unwrap_or_default();
+                stats::answer(page, &self.stats, &*self.runtime, &metrics).await
+            }
+            Route::Pods => agent.map_or_else(not_found, |agent| Ok(json(&about::pods(&agent.pods)))),
+            Route::Configz => agent.map_or_else(not_found, |agent| Ok(json(&about::configz(&agent.config)))),
+            Route::SystemLogs(path) => match agent.and_then(|agent| agent.config.system_log_dir.as_ref()) {
+                Some(folder) => system_logs::answer(folder, &path).await,
+                None => not_found(),
+            },
             Route::Forward(at, parameters) => forward::answer(self.runtime, &at, &parameters, parts).await,
         };
         answered.unwrap_or_else(|error| text(status_of(&error), &error.to_string()))
@@ -189,6 +228,12 @@ fn status_of(error: &Error) -> StatusCode {
         Error::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
+}
+
+fn json(value: &serde_json::Value) -> Response<Body> {
+    let mut response = text(StatusCode::OK, &value.to_string());
+    response.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
 }
 
 fn text(status: StatusCode, text: &str) -> Response<Body> {

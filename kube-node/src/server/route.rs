@@ -12,6 +12,17 @@ pub(super) enum Route {
     Exec(Place, ExecRequest),
     Forward(PodPlace, Vec<(String, String)>),
     Stats(Page),
+    Pods,
+    Configz,
+    /// A path below the machine's log folder.
+    SystemLogs(String),
+}
+
+/// What a client has to be allowed: this verb on one of these subresources of the Node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Access {
+    pub(super) verb: &'static str,
+    pub(super) subresources: &'static [&'static str],
 }
 
 /// A pod.
@@ -30,11 +41,30 @@ pub(super) struct Place {
 }
 
 impl Route {
+    pub(super) fn access(&self) -> Access {
+        let (verb, subresources): (_, &[_]) = match self {
+            // Whoever may only read must not get a shell by asking for a WebSocket.
+            Self::Exec(..) | Self::Forward(..) => ("create", &["proxy"]),
+            Self::Health | Self::Logs(..) => ("get", &["proxy"]),
+            Self::Stats(Page::Summary(_)) => ("get", &["stats"]),
+            Self::Stats(_) => ("get", &["metrics"]),
+            Self::Pods => ("get", &["pods", "proxy"]),
+            Self::Configz => ("get", &["configz", "proxy"]),
+            Self::SystemLogs(_) => ("get", &["log"]),
+        };
+        Access { verb, subresources }
+    }
+
     pub(super) fn parse(method: &Method, uri: &Uri) -> Result<Self, StatusCode> {
         let parts: Vec<&str> = uri.path().trim_start_matches('/').split('/').collect();
         let parameters = parameters(uri.query().unwrap_or_default());
         match (parts.as_slice(), method) {
             (["healthz"], &Method::GET) => Ok(Self::Health),
+            (["pods"] | ["pods", ""], &Method::GET) => Ok(Self::Pods),
+            (["configz"], &Method::GET) => Ok(Self::Configz),
+            (["logs", path @ ..], &Method::GET) => decoded(&path.join("/").replace('+', "%2B"))
+                .map(Self::SystemLogs)
+                .ok_or(StatusCode::NOT_FOUND),
             (["containerLogs", place @ ..], &Method::GET) => Ok(Self::Logs(Place::parse(place)?, parameters)),
             (["exec", place @ ..], &Method::GET | &Method::POST) => {
                 let place = Place::parse(place)?;
@@ -154,6 +184,22 @@ mod tests {
             panic!("not an attach")
         };
         assert!(request.command.is_empty() && request.stdin && request.stderr && !request.stdout);
+    }
+
+    #[test]
+    fn reading_never_allows_a_command() {
+        for (uri, expected) in [
+            ("/metrics/probes", "get metrics"),
+            ("/stats/summary", "get stats"),
+            ("/logs/pods/", "get log"),
+            ("/pods", "get pods proxy"),
+            ("/containerLogs/a/b/c", "get proxy"),
+            ("/exec/a/b/c?command=x", "create proxy"),
+            ("/portForward/a/b", "create proxy"),
+        ] {
+            let Access { verb, subresources } = parse("GET", uri).unwrap().access();
+            assert_eq!(format!("{verb} {}", subresources.join(" ")), expected, "{uri}");
+        }
     }
 
     #[test]

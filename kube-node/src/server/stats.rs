@@ -2,6 +2,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 
 use super::{Body, text};
+use crate::metrics::Metrics;
 use crate::seam::{ContainerFilter, Runtime};
 use crate::stats::{CONTENT_TYPE as METRICS, Collector, Detail, cadvisor, kubelet, resource};
 use crate::{Error, Result};
@@ -13,6 +14,8 @@ pub(super) enum Page {
     Agent,
     /// `/metrics/cadvisor`
     Cadvisor,
+    /// `/metrics/probes`
+    Probes,
     /// `/metrics/resource`
     Resource,
     /// `/stats/summary`
@@ -26,6 +29,7 @@ impl Page {
         Some(match path {
             ["metrics"] => Self::Agent,
             ["metrics", "cadvisor"] => Self::Cadvisor,
+            ["metrics", "probes"] => Self::Probes,
             ["metrics", "resource"] => Self::Resource,
             ["stats", "summary"] if is_short => Self::Summary(Detail::CpuAndMemory),
             ["stats", "summary"] => Self::Summary(Detail::All),
@@ -34,12 +38,21 @@ impl Page {
     }
 }
 
-pub(super) async fn answer(page: Page, stats: &Collector, runtime: &dyn Runtime) -> Result<Response<Body>> {
+pub(super) async fn answer(
+    page: Page,
+    stats: &Collector,
+    runtime: &dyn Runtime,
+    metrics: &Metrics,
+) -> Result<Response<Body>> {
     let (kind, page) = match page {
         Page::Agent => {
             let summary = stats.summary(Detail::All).await?;
-            (METRICS, kubelet(&summary, &runtime.containers(&ContainerFilter::default()).await?))
+            (
+                METRICS,
+                kubelet(&summary, &runtime.containers(&ContainerFilter::default()).await?) + &metrics.page(),
+            )
         }
+        Page::Probes => (METRICS, metrics.probes_page()),
         Page::Cadvisor => (METRICS, cadvisor(&stats.summary(Detail::All).await?)),
         Page::Resource => {
             let summary = stats.summary(Detail::CpuAndMemory).await;

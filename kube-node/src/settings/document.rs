@@ -24,6 +24,7 @@ pub(super) struct Document {
     #[serde(rename = "allowedUnsafeSysctls")]
     pub(super) unsafe_sysctls: Vec<String>,
     pub(super) authentication: Authentication,
+    pub(super) authorization: Authorization,
     pub(super) cgroup_driver: Option<String>,
     #[serde(rename = "clusterDNS")]
     pub(super) cluster_dns: Vec<IpAddr>,
@@ -33,6 +34,7 @@ pub(super) struct Document {
     pub(super) container_log_monitor_interval: Time,
     pub(super) container_runtime_endpoint: String,
     pub(super) enable_server: Option<bool>,
+    pub(super) enable_system_log_handler: Option<bool>,
     pub(super) eviction_hard: Option<Pairs>,
     pub(super) eviction_max_pod_grace_period: u32,
     pub(super) eviction_pressure_transition_period: Time,
@@ -79,6 +81,23 @@ pub(super) struct Document {
 #[serde(default)]
 pub(super) struct Authentication {
     pub(super) x509: X509,
+    pub(super) webhook: Webhook,
+    #[serde(flatten)]
+    pub(super) rest: BTreeMap<String, Value>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Webhook {
+    pub(super) enabled: Option<bool>,
+    #[serde(flatten)]
+    pub(super) rest: BTreeMap<String, Value>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Authorization {
+    pub(super) mode: Option<String>,
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,
 }

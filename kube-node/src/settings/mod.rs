@@ -19,8 +19,8 @@ use crate::{Config, Error, Result, adapter::cri::CgroupDriver};
 
 /// What a `KubeletConfiguration` of `kubelet.config.k8s.io/v1beta1` says about an agent and the process around it.
 ///
-/// Fields without an effect are [named with their reasons](Settings::ignored): those about authentication and authorization (certificates say who may
-/// use the agent's interface), feature gates, logs, profiling and tracing, rates of clients and of pulls, health ports, QoS and system cgroups, and
+/// Fields without an effect are [named with their reasons](Settings::ignored): anonymous access, `AlwaysAllow` and the times for
+/// which reviews are kept, feature gates, logs, profiling and tracing, rates of clients and of pulls, health ports, QoS and system cgroups, and
 /// the options of managers that are not here.
 ///
 /// Refused is what would have to keep something from happening that this agent does not keep from it, or what it would have to do and does not:
@@ -137,8 +137,13 @@ fn drop_nulls(value: &mut Value) {
 /// Refuses what the agent cannot keep to, and returns what has no effect.
 fn look_through(document: &Document) -> Result<Vec<(String, &'static str)>> {
     let mut ignored = Vec::new();
-    if !document.authentication.rest.values().all(rest::is_nothing) {
-        ignored.push(("authentication".to_owned(), rest::INTERFACE));
+    let (authentication, authorization) = (&document.authentication, &document.authorization);
+    if !authentication.rest.values().chain(authentication.webhook.rest.values()).all(rest::is_nothing) {
+        ignored.push(("authentication".to_owned(), rest::AUTHENTICATION));
+    }
+    let is_webhook = authorization.mode.as_deref().is_none_or(|mode| mode == "Webhook");
+    if !is_webhook || !authorization.rest.values().all(rest::is_nothing) {
+        ignored.push(("authorization".to_owned(), rest::AUTHORIZATION));
     }
     for (name, value) in &document.rest {
         match (rest::reason(name), rest::refusal(name, value)) {

@@ -34,6 +34,8 @@ impl Settings {
         self.tls_cert_file = path(&document.tls_cert_file);
         self.tls_private_key_file = path(&document.tls_private_key_file);
         self.client_ca_file = path(&document.authentication.x509.client_ca_file);
+        self.agent.webhook_auth = document.authentication.webhook.enabled.unwrap_or(true)
+            && document.authorization.mode.as_deref().is_none_or(|mode| mode == "Webhook");
         self.rotate_certificates = document.rotate_certificates;
         self.rotate_server_certificates = document.server_tls_bootstrap;
         let (runtime, images) = (&document.container_runtime_endpoint, &document.image_service_endpoint);
@@ -103,6 +105,10 @@ impl Settings {
         let agent = &mut self.agent;
         agent.static_pod_path = path(&document.static_pod_path);
         set(&mut agent.log_dir, path(&document.pod_logs_dir));
+        // Links are of use only where collectors find their targets.
+        agent.container_log_links =
+            (agent.log_dir.as_os_str() == "/var/log/pods").then(|| "/var/log/containers".into());
+        agent.system_log_dir = document.enable_system_log_handler.unwrap_or(true).then(|| "/var/log".into());
         let size = document.container_log_max_size.as_deref().filter(|size| !size.is_empty());
         let size = size.map(|size| amounts::whole("containerLogMaxSize", size)).transpose()?;
         set(&mut agent.container_log_max_size, size.map(i64::unsigned_abs));

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 
 /// Fields without an effect, each with the reason.
 const IDLE: &[(&str, &str)] = &[
-    ("authorization", INTERFACE),
     ("cgroupRoot", CGROUPS),
     ("cgroupsPerQOS", CGROUPS),
     ("configMapAndSecretChangeDetectionStrategy", "ConfigMaps and Secrets are watched"),
@@ -16,8 +15,7 @@ const IDLE: &[(&str, &str)] = &[
     ("enableContentionProfiling", PROFILING),
     ("enableDebugFlagsHandler", PROFILING),
     ("enableProfilingHandler", PROFILING),
-    ("enableSystemLogHandler", "no files of this machine are served"),
-    ("enableSystemLogQuery", "no files of this machine are served"),
+    ("enableSystemLogQuery", "/logs serves files, not the journal"),
     ("eventBurst", CLIENT),
     ("eventRecordQPS", CLIENT),
     ("evictionMinimumReclaim", "pods go one after the other, until there is enough"),
@@ -68,7 +66,9 @@ const CLIENT: &str = "the client speaks JSON, and the server limits rates";
 const CPUS: &str = "all pods share all CPUs";
 const HEALTH: &str = "/healthz is served on the agent's port";
 const IMAGES: &str = "images are pulled as soon as a pod needs them";
-pub(super) const INTERFACE: &str = "certificates say who may use the agent's interface";
+pub(super) const AUTHENTICATION: &str = "there is no anonymous access, and a TokenReview is kept for 2 min";
+pub(super) const AUTHORIZATION: &str =
+    "only Webhook lets others than the API server in, and its answers are kept for 5 min";
 const NETWORK: &str = "the pod network and the service proxy see to it";
 const PROCESS: &str = "whoever starts the process decides that";
 const PROFILING: &str = "there is no profiler over HTTP";

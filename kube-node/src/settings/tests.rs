@@ -48,11 +48,12 @@ volumeStatsAggPeriod: 0s
 fn what_kubeadm_writes_is_read() {
     let settings = read(KUBEADM).unwrap();
     let ignored: Vec<&str> = settings.ignored().iter().map(|(name, _)| name.as_str()).collect();
-    assert_eq!(ignored, ["authentication", "authorization", "healthzBindAddress", "healthzPort"]);
+    assert_eq!(ignored, ["healthzBindAddress", "healthzPort"]);
     assert_eq!(settings.client_ca_file, Some("/etc/kubernetes/pki/ca.crt".into()));
     assert_eq!(settings.cgroup_driver, CgroupDriver::Systemd);
     assert_eq!(settings.runtime_endpoint.as_deref(), Some("unix:///var/run/containerd/containerd.sock"));
     let agent = settings.agent;
+    assert!(agent.webhook_auth && agent.container_log_links.is_some());
     assert!(settings.rotate_certificates && agent.shutdown_grace.is_none());
     assert_eq!(agent.static_pod_path, Some("/etc/kubernetes/manifests".into()));
     assert_eq!(agent.cluster_dns, ["10.96.0.10".parse::<IpAddr>().unwrap()]);

@@ -21,7 +21,7 @@ mod roster;
 pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
-mod text;
+pub(crate) mod text;
 
 pub(crate) use collect::{Collector, Detail};
 pub(crate) use pages::{cadvisor, kubelet, resource};

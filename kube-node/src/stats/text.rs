@@ -8,24 +8,29 @@ use jiff::Timestamp;
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Counter,
     Gauge,
+    Histogram,
 }
 
 /// A text that grows. Writing to one does not fail.
 #[derive(Debug, Default)]
-pub(super) struct Text(String);
+pub(crate) struct Text(String);
 
 impl Text {
     /// Begins a metric. What is said about it starts with its stability, as upstream's does.
-    pub(super) fn metric(&mut self, name: &str, kind: Kind, help: &str) {
-        let kind = if kind == Kind::Counter { "counter" } else { "gauge" };
+    pub(crate) fn metric(&mut self, name: &str, kind: Kind, help: &str) {
+        let kind = match kind {
+            Kind::Counter => "counter",
+            Kind::Gauge => "gauge",
+            Kind::Histogram => "histogram",
+        };
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
     /// A value of a metric, with the time of its measurement where it has one.
-    pub(super) fn value(
+    pub(crate) fn value(
         &mut self,
         name: &str,
         labels: &[(&str, &str)],
@@ -43,7 +48,7 @@ impl Text {
         self.0.push('\n');
     }
 
-    pub(super) fn finish(self) -> String {
+    pub(crate) fn finish(self) -> String {
         self.0
     }
 }
@@ -53,7 +58,7 @@ fn escaped(text: &str) -> String {
 }
 
 /// Nanoseconds as seconds, to the last digit.
-pub(super) fn seconds(nanos: u64) -> String {
+pub(crate) fn seconds(nanos: u64) -> String {
     format!("{}.{:09}", nanos / 1_000_000_000, nanos % 1_000_000_000)
 }
 

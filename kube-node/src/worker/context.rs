@@ -15,6 +15,7 @@ use crate::{
     devices::Devices,
     events::Recorder,
     kernel::{self, Version},
+    network::resolv,
     objects::Objects,
     packed::Model,
     pod::{
@@ -74,8 +75,6 @@ pub(crate) struct Context {
     pub(crate) facts: NodeFacts,
     /// What the machine has.
     pub(crate) capacity: Capacity,
-    /// The node's own resolv.conf.
-    pub(crate) host_dns: DnsConfig,
     pub(crate) random: Mutex<fastrand::Rng>,
     /// Whether the node is short of memory, disk or processes.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
@@ -83,6 +82,7 @@ pub(crate) struct Context {
     /// Whether the machine is about to go.
     pub(crate) closing: watch::Receiver<bool>,
     pub(crate) stages: Stages,
+    pub(crate) metrics: crate::metrics::Metrics,
     pub(crate) model: Model,
     pub(crate) claims: Arc<Claims>,
 }
@@ -95,6 +95,16 @@ impl Context {
             node_ips: self.facts.node_ips.clone(),
             pod_ips,
             allocatable: crate::node::allocatable(&self.config, self.capacity),
+        }
+    }
+
+    /// The node's resolv.conf as it is now, as far as the pod can use it.
+    pub(crate) fn host_dns(&self, pod: &Pod) -> DnsConfig {
+        let Config { resolv_conf, cluster_dns, files, .. } = &*self.config;
+        match files {
+            Files::Skip => DnsConfig::default(),
+            Files::Write if crate::pod::spec::host_network(pod) => resolv::read(resolv_conf),
+            Files::Write => resolv::for_pods(resolv_conf, cluster_dns),
         }
     }
 

@@ -26,6 +26,7 @@ use super::{
 use crate::{
     config::Files,
     events::Level,
+    metrics::Metric,
     objects::Changes,
     pod::{
         backoff::Backoff,
@@ -196,16 +197,36 @@ impl Worker {
         // The first news may already be that the pod is gone.
         self.hear_latest(&mut latest);
         let (mut next, mut wake) = (Next::LookAndStep, Instant::now());
+        let is_new = self.pod.status.as_ref().is_none_or(|status| status.start_time.is_none());
+        let mut first_seen = is_new.then_some(wake);
         loop {
+            let began = Instant::now();
             let has_changed = next != Next::Step && Box::pin(self.look_patiently()).await;
             if has_changed || next != Next::Look {
                 wake = self.step();
+                self.count_sync(began, &mut first_seen);
             }
             if self.done {
                 return;
             }
             let Some(cause) = self.rest(&mut latest, poke, wake).await else { return };
             next = self.take(cause);
+        }
+    }
+
+    /// Counts a sync that began then, and the pod's start if it is complete now.
+    fn count_sync(&self, began: Instant, first_seen: &mut Option<Instant>) {
+        let metrics = &self.context.metrics;
+        metrics.observe(
+            Metric::PodWorker,
+            if first_seen.is_some() { "create" } else { "sync" },
+            began.elapsed(),
+        );
+        let has_started = |name: &str| self.observed.latest(name).is_some_and(|c| c.started_at.is_some());
+        let containers = || self.pod.spec.iter().flat_map(|spec| &spec.containers);
+        if let Some(seen) = first_seen.take_if(|_| containers().all(|container| has_started(&container.name)))
+        {
+            metrics.observe(Metric::PodStart, "", seen.elapsed());
         }
     }
 

@@ -79,6 +79,7 @@ impl Probes {
             return;
         }
         let prober = Prober {
+            metrics: subject.context.metrics.clone(),
             target: hooks::target(subject, &status.id, container),
             about: reference(&subject.pod, Some(container.name())),
             events: subject.context.events.clone(),

@@ -62,7 +62,7 @@ impl Subject {
     pub(super) async fn sandbox_config(&self, attempt: u32) -> Result<SandboxConfig> {
         let context = &self.context;
         let runtime_handler = self.runtime_handler(attempt).await?;
-        let dns = crate::dns::pod_dns(&self.pod, &context.config, &context.host_dns);
+        let dns = crate::dns::pod_dns(&self.pod, &context.config, &context.host_dns(&self.pod));
         let mut config =
             sandbox_config(&self.pod, attempt, context.log_dir(), dns, &context.config.cluster_domain);
         if !runtime_handler.is_empty() {
@@ -119,14 +119,16 @@ pub(super) fn key(action: &Action) -> Option<Busy> {
 
 /// Carries an action out.
 pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
-    let runtime = subject.context.runtime.clone();
+    let (runtime, metrics) = (subject.context.runtime.clone(), subject.context.metrics.clone());
     match action {
         Action::Mount => Outcome::Mounted(mount(&subject).await),
         Action::Unmount | Action::Forget => {
             Outcome::Unmounted(subject.context.volumes.unmount(&pod_ref(&subject.pod).uid).await)
         }
         Action::RunSandbox { attempt } => Outcome::Made(run_sandbox(&subject, attempt).await),
-        Action::StopSandbox(id) => Outcome::Sandbox(runtime.stop_sandbox(&id).await),
+        Action::StopSandbox(id) => {
+            Outcome::Sandbox(metrics.operation("stop_podsandbox", runtime.stop_sandbox(&id)).await)
+        }
         Action::RemoveSandbox(id) => Outcome::Sandbox(remove_sandbox(&subject, &id).await),
         Action::Start { name, attempt } => {
             let result = start::start(&subject, &name, attempt).await;
@@ -145,7 +147,7 @@ pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
             Outcome::Stopped(id, result)
         }
         Action::RemoveContainer(id) => {
-            if let Err(error) = runtime.remove_container(&id).await {
+            if let Err(error) = metrics.operation("remove_container", runtime.remove_container(&id)).await {
                 tracing::debug!(%id, %error, "cannot remove a container");
             }
             Outcome::Removed(id)
@@ -183,12 +185,12 @@ async fn make_sandbox(subject: &Subject, attempt: u32) -> Result<SandboxId> {
     let runtime = &subject.context.runtime;
     let config = subject.sandbox_config(attempt).await?;
     check_pod(&subject.pod, &config.runtime_handler, runtime.isolation(&config.runtime_handler).await?)?;
-    runtime.run_sandbox(&config).await
+    subject.context.metrics.operation("run_podsandbox", runtime.run_sandbox(&config)).await
 }
 
 /// Removes a sandbox that holds nothing of interest any more.
 async fn remove_sandbox(subject: &Subject, id: &SandboxId) -> Result<()> {
-    subject.context.runtime.remove_sandbox(id).await
+    subject.context.metrics.operation("remove_podsandbox", subject.context.runtime.remove_sandbox(id)).await
 }
 
 /// Tells that a container is going to be stopped, and lets it prepare.
@@ -217,7 +219,11 @@ async fn stop(
     let least = if grace.is_zero() { grace } else { Duration::from_secs(2).min(grace) };
     let left = grace.saturating_sub(began.elapsed()).max(least);
     let signal = container.and_then(|c| c.spec.lifecycle.as_ref()).and_then(|l| l.stop_signal.clone());
-    match context.runtime.stop_container(id, left, signal.as_deref()).await {
+    match context
+        .metrics
+        .operation("stop_container", context.runtime.stop_container(id, left, signal.as_deref()))
+        .await
+    {
         Err(Error::NotFound { .. }) => Ok(()),
         other => other,
     }

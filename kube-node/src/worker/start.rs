@@ -68,7 +68,8 @@ pub(super) async fn start(
     let id = create(subject, container, &config).await.map_err(|e| failed("CreateContainerError", e))?;
     say(Level::Normal, "Created", "Container created".to_owned());
     let runtime = &subject.context.runtime;
-    runtime.start_container(&id).await.map_err(|e| failed("RunContainerError", e))?;
+    let started = subject.context.metrics.operation("start_container", runtime.start_container(&id));
+    started.await.map_err(|e| failed("RunContainerError", e))?;
     say(Level::Normal, "Started", "Container started".to_owned());
     if let Err(error) = hooks::post_start(subject, &id, container).await {
         let grace = subject.pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds).unwrap_or(30);
@@ -91,7 +92,8 @@ async fn create(
     let runtime = &subject.context.runtime;
     let given = runtime.isolation(&sandbox_config.runtime_handler).await?;
     check_container(&subject.pod, container, &config.linux.security, given)?;
-    runtime.create_container(&sandbox.id, config, &sandbox_config).await
+    let created = runtime.create_container(&sandbox.id, config, &sandbox_config);
+    subject.context.metrics.operation("create_container", created).await
 }
 
 async fn configure(

@@ -1,6 +1,4 @@
 //! The machine's own word that it is about to go, from systemd's logind (feature `logind`).
-//!
-//! The tests have logind's part of the bus played by a mock; a machine with systemd is not among them.
 
 mod settings;
 #[cfg(test)]
@@ -73,6 +71,14 @@ impl ShutdownSource for Logind {
 }
 
 impl Logind {
+    /// Removes the file that an agent has put among logind's settings; another kubelet's stays.
+    ///
+    /// # Errors
+    /// When it cannot be removed.
+    pub fn remove_settings(&self) -> Result<()> {
+        settings::remove(&self.settings)
+    }
+
     /// Has logind wait for as long as needed, if it will.
     async fn allow(&self, needed: Duration, bus: &Connection, logind: &Proxy<'_>) -> Result<()> {
         if longest(logind).await? >= needed {

@@ -23,6 +23,8 @@ use crate::{
     Clock, Result,
     config::{Config, Files},
     events::{Level, Recorder},
+    metrics::Metric,
+    node::SIGNALS,
     pod::{observed::Ending, phase::is_over, pressure::is_critical, spec::pod_ref},
 };
 
@@ -43,6 +45,7 @@ pub(super) struct Evictor {
     pub(super) readings: Box<dyn Readings>,
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
+    pub(super) metrics: crate::metrics::Metrics,
     pub(super) events: Recorder,
     pub(super) table: PodTable,
     pub(super) images: Reclaim,
@@ -70,6 +73,7 @@ impl Evictor {
             std::future::pending::<()>().await;
         }
         let mut memory = Memory::default();
+        SIGNALS.into_iter().for_each(|signal| self.metrics.declare(Metric::Evictions, signal));
         loop {
             if let Err(error) = self.round(&mut memory).await {
                 tracing::warn!(%error, "cannot see what pods use");
@@ -139,6 +143,7 @@ impl Evictor {
         let grace = if starved.is_hard { 1 } else { own.min(longest) };
         let uid = pod_ref(&candidate.pod).uid;
         let end = SignedDuration::from_secs(grace.clamp(0, 24 * 3600));
+        self.metrics.observe(Metric::Evictions, SIGNALS[starved.crossed.signal], std::time::Duration::ZERO);
         memory.last = Some((uid.clone(), now + end + LONGEST_END));
         self.order(memory, uid, message(starved, candidate), grace, true).await;
     }

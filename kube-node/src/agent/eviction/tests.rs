@@ -47,6 +47,7 @@ impl Node {
         let (orders, received) = mpsc::channel(BACKLOG);
         told.0.lock().0 = [PLENTY; 6];
         let evictor = Evictor {
+            metrics: crate::metrics::Metrics::default(),
             readings: Box::new(told.clone()),
             config: Arc::new(Config::default()),
             clock,

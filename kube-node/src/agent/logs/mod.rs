@@ -5,6 +5,7 @@
 //! the API server has it no more and its containers are removed.
 
 mod files;
+mod links;
 mod orphans;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ use crate::{
     seam::{ContainerFilter, ContainerState, Runtime},
 };
 
+pub(super) use links::keep as keep_links;
 pub(super) use orphans::remove_orphans;
 
 /// Looks at the logs of running containers now and again. Does not return.

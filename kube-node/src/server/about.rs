@@ -1,0 +1,41 @@
+//! What the agent tells of itself: `/pods` and `/configz`.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::agent::PodTable;
+use crate::config::Config;
+
+/// The pods that the node has been given, static ones too, as a `PodList`.
+pub(super) fn pods(table: &PodTable) -> Value {
+    let pods = table.all();
+    json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.iter().map(|pod| &**pod).collect::<Vec<_>>()})
+}
+
+/// The settings in force, as a `KubeletConfiguration`.
+pub(super) fn configz(config: &Config) -> Value {
+    let time = |time: Duration| format!("{}s", time.as_secs_f64());
+    let reserved = &config.reserved;
+    let reserved = json!({"cpu": format!("{}m", reserved.cpu_millis), "memory": reserved.memory_bytes.to_string(),
+        "ephemeral-storage": reserved.disk_bytes.to_string()});
+    let mode = if config.webhook_auth { "Webhook" } else { "AlwaysAllow" };
+    json!({"kubeletconfig": {
+        "port": config.kubelet_port, "staticPodPath": config.static_pod_path, "podLogsDir": config.log_dir,
+        "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": config.webhook_auth}},
+        "authorization": {"mode": mode}, "enableSystemLogHandler": config.system_log_dir.is_some(),
+        "clusterDNS": config.cluster_dns, "clusterDomain": config.cluster_domain, "resolvConf": config.resolv_conf,
+        "maxPods": config.max_pods, "systemReserved": reserved, "seccompDefault": config.seccomp_default,
+        "allowedUnsafeSysctls": config.allowed_unsafe_sysctls,
+        "containerLogMaxSize": config.container_log_max_size.to_string(),
+        "containerLogMaxFiles": config.container_log_max_files,
+        "imageGCHighThresholdPercent": config.image_gc_high_percent,
+        "imageGCLowThresholdPercent": config.image_gc_low_percent, "imageMinimumGCAge": time(config.image_gc_min_age),
+        "evictionHard": config.eviction_hard.by_signal(),
+        "evictionPressureTransitionPeriod": time(config.eviction_pressure_transition),
+        "shutdownGracePeriod": time(config.shutdown_grace.total()),
+        "syncFrequency": time(config.relist), "fileCheckFrequency": time(config.file_check),
+        "nodeStatusUpdateFrequency": time(config.status_check), "nodeStatusReportFrequency": time(config.status_report),
+        "nodeLeaseDurationSeconds": config.lease_duration.as_secs(),
+    }})
+}

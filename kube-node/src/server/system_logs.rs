@@ -1,0 +1,105 @@
+//! `/logs/`: the machine's log folder, to read.
+
+use std::fmt::Write;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+
+use futures::StreamExt;
+use http::header::{CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use http::{Response, StatusCode};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use rustix::fs::{Mode, OFlags};
+use tokio_util::io::ReaderStream;
+
+use super::{Body, text};
+use crate::volumes::blocking;
+use crate::{Error, Result};
+
+/// Names in one listing.
+const MOST: usize = 10_000;
+
+enum Found {
+    File(File),
+    Folder(String),
+}
+
+pub(super) async fn answer(root: &Path, path: &str) -> Result<Response<Body>> {
+    let (root, path) = (root.to_owned(), path.to_owned());
+    let find = move || find(&root, &path).map_err(|_| Error::not_found("log", path));
+    let (kind, mut response) = match blocking(find).await? {
+        Found::Folder(page) => ("text/html; charset=utf-8", text(StatusCode::OK, &page)),
+        Found::File(file) => {
+            let chunks = ReaderStream::new(tokio::fs::File::from_std(file));
+            let chunks =
+                chunks.scan((), |(), chunk| std::future::ready(chunk.ok().map(|data| Ok(Frame::data(data)))));
+            ("text/plain; charset=utf-8", Response::new(StreamBody::new(chunks).boxed_unsync()))
+        }
+    };
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    Ok(response)
+}
+
+/// Pods that mount the folder can plant links in it, so what counts is where the opened file really is.
+fn find(root: &Path, path: &str) -> io::Result<Found> {
+    let named = root.join(path.trim_start_matches('/'));
+    let handle = File::from(rustix::fs::open(&named, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
+    let opened = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
+    let (is_inside, kind) = (opened.read_link()?.starts_with(root.canonicalize()?), handle.metadata()?);
+    match is_inside {
+        true if kind.is_file() => File::open(opened).map(Found::File),
+        true if kind.is_dir() => listing(&opened).map(Found::Folder),
+        _ => Err(ErrorKind::NotFound.into()),
+    }
+}
+
+fn listing(folder: &Path) -> io::Result<String> {
+    let name = |entry: std::fs::DirEntry| {
+        let slash = if entry.file_type().is_ok_and(|kind| kind.is_dir()) { "/" } else { "" };
+        format!("{}{slash}", entry.file_name().display())
+    };
+    let mut names: Vec<_> = folder.read_dir()?.flatten().take(MOST).map(name).collect();
+    names.sort();
+    let mut page = "<!doctype html>\n<pre>\n".to_owned();
+    for name in names {
+        let link = escaped(&name, |byte| format!("%{byte:02X}"));
+        let _ = writeln!(page, "<a href=\"{link}\">{}</a>", escaped(&name, |byte| format!("&#{byte};")));
+    }
+    Ok(page + "</pre>\n")
+}
+
+fn escaped(name: &str, escape: fn(u32) -> String) -> String {
+    let is_plain = |c: char| !c.is_ascii() || c.is_ascii_alphanumeric() || "-_./".contains(c);
+    name.chars().map(|c| if is_plain(c) { c.to_string() } else { escape(c.into()) }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn nothing_outside_of_the_folder_is_served() {
+        let folder = tempfile::tempdir().unwrap();
+        let (logs, secret) = (folder.path().join("log"), folder.path().join("secret"));
+        std::fs::create_dir_all(logs.join("pods")).unwrap();
+        std::fs::write(logs.join("pods/<a>.log"), "said").unwrap();
+        std::fs::write(&secret, "secret").unwrap();
+        symlink(logs.join("pods/<a>.log"), logs.join("inside")).unwrap();
+        symlink(&secret, logs.join("outside")).unwrap();
+        rustix::fs::mkfifoat(rustix::fs::CWD, logs.join("fifo"), Mode::RWXU).unwrap();
+        let get = async |path: &str| {
+            let body = answer(&logs, path).await.ok()?.into_body().collect().await.unwrap().to_bytes();
+            String::from_utf8(body.to_vec()).ok()
+        };
+        assert_eq!(get("inside").await.as_deref(), Some("said"));
+        assert!(get("pods/").await.unwrap().contains("<a href=\"%3Ca%3E.log\">&#60;a&#62;.log</a>"));
+        for path in ["outside", "../secret", "pods/../../secret", secret.to_str().unwrap(), "fifo", "none"] {
+            assert_eq!(get(path).await, None, "{path}");
+        }
+    }
+}
