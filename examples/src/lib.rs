@@ -34,6 +34,7 @@ pub mod served;
 pub mod serving_flags;
 pub mod state_dir;
 pub mod stock_flags;
+mod systemd;
 pub mod tls_flags;
 pub mod users;
 pub mod volumes;

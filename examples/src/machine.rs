@@ -3,14 +3,23 @@
 use std::net::{IpAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::time::Duration;
 
+use ipnet::IpNet;
+use kube_node::network::host::{Fallbacks, HostNetwork};
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::sync::watch;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::role_logs;
 
 static NAME: OnceLock<String> = OnceLock::new();
+static NODE_IP: Mutex<Option<IpAddr>> = Mutex::new(None);
+
+/// Between two looks at what the machine may change.
+pub(crate) const POLL: Duration = Duration::from_secs(2);
 
 /// Whether this process may make containers and network rules.
 pub fn is_root() -> bool {
@@ -27,15 +36,52 @@ pub(crate) fn override_host_name(name: &str) {
     NAME.get_or_init(|| name.to_owned());
 }
 
-/// The address that this machine's packets to the outside carry, or loopback on a machine without a way out. Sends nothing:
-/// connecting a UDP socket only looks up the route.
+/// The address that this machine's packets to the outside carry; without a default route its first one; loopback if it has none. Once a node has
+/// started in this process, that node's.
 pub fn node_ip() -> IpAddr {
+    NODE_IP.lock().unwrap_or_else(find_node_ip)
+}
+
+/// Lets all parts of this process agree on the machine's address, whatever DHCP does meanwhile.
+pub(crate) fn pin_node_ip(address: IpAddr) {
+    *NODE_IP.lock() = Some(address);
+}
+
+/// Sends nothing: connecting a UDP socket only looks up the route.
+pub(crate) fn find_node_ip() -> IpAddr {
     let routed = || {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         socket.connect("198.51.100.1:9")?;
         socket.local_addr()
     };
-    routed().map_or(IpAddr::from([127, 0, 0, 1]), |address| address.ip())
+    let routed = routed().ok().map(|address| address.ip()).filter(|address| *address != Fallbacks::ADDRESS);
+    let first = || Some(HostNetwork::read().ok()?.first_address()?.into());
+    routed.filter(|address| !address.is_unspecified()).or_else(first).unwrap_or(IpAddr::from([127, 0, 0, 1]))
+}
+
+/// A fact about the machine as it changes, for as long as somebody listens. `read` must be quick; where it has no answer the last one stays.
+pub(crate) fn follow<T>(read: impl Fn() -> Option<T> + Send + 'static) -> watch::Receiver<T>
+where
+    T: Default + PartialEq + Send + Sync + 'static,
+{
+    let (sender, receiver) = watch::channel(read().unwrap_or_default());
+    tokio::spawn(async move {
+        while tokio::time::timeout(POLL, sender.closed()).await.is_err() {
+            if let Some(new) = read().filter(|new| *new != *sender.borrow()) {
+                sender.send_replace(new);
+            }
+        }
+    });
+    receiver
+}
+
+/// The machine's networks that overlap one of `ranges`, as they change.
+pub(crate) fn networks_within(ranges: Vec<IpNet>) -> watch::Receiver<Vec<IpNet>> {
+    follow(move || {
+        let networks = HostNetwork::read().ok()?.networks.into_iter();
+        let within = networks.filter(|network| ranges.iter().any(|range| network.overlaps(*range)));
+        Some(within.map(|network| network.range()).collect())
+    })
 }
 
 /// Where a cluster keeps its state unless it is told: `/var/lib/kube`, or below the home folder of an ordinary user.

@@ -3,7 +3,9 @@
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use rustix::process::Pid;
 
 use crate::Failure;
 
@@ -83,6 +85,22 @@ pub fn make_private(dir: &Path) -> Result<(), Failure> {
     .into())
 }
 
+/// The process that has the folder: it keeps the lock open.
+pub(crate) fn holder(dir: &Path) -> Option<Pid> {
+    let lock = dir.canonicalize().ok()?.join("lock");
+    let has = |process: &PathBuf| {
+        let files = std::fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
+        files.into_iter().any(|file| std::fs::read_link(file.path()).is_ok_and(|open| open == lock))
+    };
+    // Not `self`, which is one of them under another name.
+    let is_process = |path: &PathBuf| {
+        path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.parse::<u32>().is_ok())
+    };
+    let mut processes =
+        std::fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path()).filter(is_process);
+    Pid::from_raw(processes.find(has)?.file_name()?.to_str()?.parse().ok()?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,6 +129,16 @@ mod tests {
         assert!(error.contains("(somebody's)") && mode(folder.path()) == 0o755, "{error}");
         fs::set_permissions(folder.path(), Permissions::from_mode(0o700)).unwrap();
         make_private(folder.path()).unwrap();
+    }
+
+    #[test]
+    fn whoever_has_the_folder_is_found() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(holder(dir.path()), None);
+        let held = StateDir::open(dir.path()).unwrap();
+        assert_eq!(holder(dir.path()), Some(rustix::process::getpid()));
+        drop(held);
+        assert_eq!(holder(dir.path()), None);
     }
 
     #[test]

@@ -35,6 +35,7 @@ pub(super) async fn clean(flags: &Flags) -> Result<(), Failure> {
         return Ok(());
     }
     unmount(&dir)?;
+    super::host::clean(flags).await?;
     Router::new(mesh::config(flags, ""))?.cleanup().await?;
     pod_network(&flags.data_dir, &[flags.cluster_cidr])?.cleanup().await?;
     Ok(Nftables::new(kube_netproxy::Config::default())?.cleanup().await?)

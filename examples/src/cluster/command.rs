@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::group::CertificateKey;
 use super::join::{self, TokenCommand};
+use super::service::ServiceCommand;
 use super::{Flags, Runtime};
 use crate::node_role::ImageFlags;
 use crate::{Failure, machine};
@@ -40,6 +41,11 @@ enum Machines {
     Token(TokenCommand),
     /// The images of the node that runs on this machine.
     Image(image::ImageCommand),
+    /// Run the cluster, or this machine's node, from a unit of systemd.
+    #[command(subcommand)]
+    Service(ServiceCommand),
+    /// Check kernel, cgroups, firewall, ports, ranges, clock, disk and certificates for a cluster with these flags, and print each remedy.
+    Doctor(Box<Flags>),
 }
 
 /// Flags of `cluster join`. What this machine has been told once it needs not be told again.
@@ -80,6 +86,9 @@ pub(super) struct JoinFlags {
     pub(super) kubelet_port: Option<u16>,
     #[command(flatten)]
     pub(super) images: ImageFlags,
+    /// Add no rules for the interfaces of pods to Docker's, ufw's or firewalld's; print the commands instead. `=false` takes that back.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    pub(super) no_firewall_rules: Option<bool>,
 }
 
 /// Flags of `cluster leave`.
@@ -113,6 +122,12 @@ impl Command {
             }
             Some(Machines::Token(command)) => command.run().await,
             Some(Machines::Image(command)) => command.run(shutdown).await,
+            Some(Machines::Service(command)) => {
+                let interrupted =
+                    || Err("interrupted: `systemctl status cluster` tells how far it got".into());
+                shutdown.run_until_cancelled(command.run()).await.unwrap_or_else(interrupted)
+            }
+            Some(Machines::Doctor(flags)) => super::doctor::run(*flags).await,
         }
     }
 }

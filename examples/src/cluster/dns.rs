@@ -19,7 +19,7 @@ use crate::{Failure, machine};
 use servers::Servers;
 
 /// The port on the node; port 53 may be somebody else's.
-const PORT: u16 = 10053;
+pub(super) const PORT: u16 = 10053;
 const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::LOCALHOST, 8));
 /// The address of the Service in its range, as `kubeadm` chooses it.
 const SERVICE_INDEX: u32 = 10;
@@ -79,10 +79,10 @@ pub(super) async fn serve(
     let tcp = TcpListener::bind((node_ip, PORT)).await.map_err(taken)?;
     // Whoever else reaches the node gets no answer: it would be a resolver for the whole network.
     let clients = vec![flags.cluster_cidr, node_ip.into(), LOOPBACK];
-    let resolv = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    let config = dns::Config { clients, ..settings::of_machine(&resolv) };
+    let config = dns::Config { clients, ..dns::Config::default() };
+    let upstreams = machine::follow(|| Some(settings::of_machine()));
     // Pods of machines without a server of their own come under these machines' addresses.
-    let server = dns::Dns::new(client, config)?.with_clients(others);
+    let server = dns::Dns::new(client, config)?.with_clients(others).with_upstreams(upstreams);
     let server = server.with_pods_of(node).with_config_map("kube-system", settings::MAP);
     let ready = server.ready();
     parts.spawn("cluster DNS", server.run(udp, tcp, parts.shutdown.clone()));

@@ -9,6 +9,7 @@ use kube_api::auth::AuthorizationMode;
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::network::mesh::Mode;
 
+use super::{KubeletFlags, TypedRanges};
 use crate::encryption::EncryptionFlags;
 use crate::etcd::EtcdFlags;
 use crate::machine;
@@ -21,6 +22,9 @@ use crate::node_role::ImageFlags;
 #[derive(Parser, Clone, Debug)]
 #[command(name = "cluster", version)]
 pub struct Flags {
+    /// Which ranges were typed. First, since reading a flag takes it out of the matches.
+    #[command(flatten)]
+    pub typed_ranges: TypedRanges,
     /// Folder for all state: certificates, store, images, containers.
     #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -43,7 +47,7 @@ pub struct Flags {
     /// Bring the definitions of the Gateway API, if the cluster has none, and a GatewayClass `cluster`; Gateways answer where Ingresses do.
     #[arg(long)]
     pub gateway_api: bool,
-    /// Do not deploy the demo.
+    /// Do not deploy the demo at the first start.
     #[arg(long)]
     pub no_demo: bool,
     /// Where the state goes: memory, embedded, rocksdb, or etcd=URL[,URL...].
@@ -64,7 +68,8 @@ pub struct Flags {
     /// Number of simulated nodes beside the real one.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub nodes: usize,
-    /// Address range of pods; each node gets a /24 of it.
+    /// Address range of pods; each node gets a /24 of it. A first start takes another than the default of a range if that overlaps a network of this
+    /// machine; later starts remember all three ranges.
     #[arg(long, default_value = "10.244.0.0/16", value_name = "CIDR")]
     pub cluster_cidr: IpNet,
     /// Address range of Services.
@@ -77,13 +82,19 @@ pub struct Flags {
     /// if somebody else sees to it.
     #[arg(long, default_value_t, value_name = "WAY")]
     pub pod_network: Mode,
+    /// Add no rules for the interfaces of pods to Docker's, ufw's or firewalld's; print the commands instead.
+    #[arg(long)]
+    pub no_firewall_rules: bool,
+    /// Settings of every node.
+    #[command(flatten)]
+    pub kubelet: KubeletFlags,
     /// Who decides what somebody may do, one after another: Node, RBAC, AlwaysAllow, AlwaysDeny.
     #[arg(long, default_value = "Node,RBAC", value_delimiter = ',', value_name = "MODES")]
     pub authorization_mode: Vec<AuthorizationMode>,
     /// Which objects are encrypted in the store.
     #[command(flatten)]
     pub encryption: EncryptionFlags,
-    /// This machine's address, as other machines reach it [default: the one packets to the outside carry].
+    /// This machine's address, as other machines reach it [default: the one packets to the outside carry, followed when it changes].
     #[arg(long, value_name = "IP")]
     pub node_ip: Option<IpAddr>,
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler as static pods, from manifests in the folder `manifests` of the
@@ -173,6 +184,11 @@ impl Flags {
     pub fn runtime(&self) -> Runtime {
         let possible = if machine::is_root() { Runtime::Embedded } else { Runtime::Fake };
         self.runtime.clone().unwrap_or(possible)
+    }
+
+    /// Whether rules are added to the machine's firewall: only for interfaces that are ours.
+    pub(super) fn manages_firewall(&self) -> bool {
+        !self.no_firewall_rules && self.runtime() == Runtime::Embedded
     }
 
     /// Where the administrator's kubeconfig goes.

@@ -14,15 +14,11 @@ use kube_node::{Agent, Clock, Files};
 use tokio::sync::watch;
 
 use super::control_plane::{ControlPlane, until};
-use super::{Flags, Parts, Runtime, dns, hosted, identities, mesh};
+use super::{Flags, Parts, Runtime, dns, host, hosted, identities, mesh};
 use crate::gated_network::GatedNetwork;
 use crate::node_role::{open_cri, pod_network_with, serve_kubelet};
 use crate::progress::Progress;
 use crate::{Failure, demo_image, machine, rights, volumes};
-
-/// A machine that one tries a cluster on may be nearly full without harm: upstream's shares of it would keep every pod away, and
-/// collect images.
-const EVICTION_HARD: &str = "memory.available<100Mi,nodefs.available<100Mi,imagefs.available<100Mi";
 
 /// Rules of Services that wait for so long to be applied are a reason for load balancers to send traffic elsewhere; upstream's value.
 const HEALTH_PATIENCE: Duration = Duration::from_secs(60);
@@ -49,7 +45,7 @@ pub(super) async fn start(
     progress.ready("kubelet", &format!("node {node} is Ready"));
     for n in 0..flags.nodes {
         let name = format!("fake-{n}");
-        let mut config = agent_config(&flags.data_dir, &name, IpAddr::from([192, 0, 2, 1]))?;
+        let mut config = agent_config(&flags.data_dir, &name, IpAddr::from([192, 0, 2, 1]));
         (config.files, config.seed, config.labels) = (Files::Skip, n as u64 + 1, has_folders());
         let runtime = Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
         run_agent(flags, control_plane, runtime, config, Way::Memory, parts).await?;
@@ -66,8 +62,8 @@ pub(super) fn first_config(
     node: &str,
     dns_address: Option<IpAddr>,
 ) -> Result<kube_node::Config, Failure> {
-    let mut config = agent_config(&flags.data_dir, node, flags.node_ip())?;
-    config.kubelet_port = flags.kubelet_port;
+    let mut config = agent_config(&flags.data_dir, node, flags.node_ip());
+    host::configure(&mut config, flags)?;
     config.labels = has_folders();
     config.labels.extend(dns_address.map(|_| dns::label()));
     config.cluster_dns = dns_address.into_iter().collect();
@@ -174,16 +170,14 @@ pub(super) async fn open_runtime(
     })
 }
 
-pub(super) fn agent_config(data_dir: &Path, node: &str, ip: IpAddr) -> Result<kube_node::Config, Failure> {
-    Ok(kube_node::Config {
+pub(super) fn agent_config(data_dir: &Path, node: &str, ip: IpAddr) -> kube_node::Config {
+    kube_node::Config {
         node_name: node.into(),
         root_dir: data_dir.join("kubelet"),
         log_dir: data_dir.join("logs"),
         node_ips: vec![ip],
-        eviction_hard: EVICTION_HARD.parse()?,
-        image_gc_high_percent: 100,
         ..kube_node::Config::default()
-    })
+    }
 }
 
 /// How the API server reaches an agent.
@@ -211,8 +205,11 @@ pub(super) async fn run_agent(
     }
     if way == Way::Memory {
         control_plane.agents.add(&name, agent.server(Allowed::default())).await;
-    } else if is_served {
-        serve_agent(flags, control_plane, &name, &agent, parts).await?;
+    } else {
+        agent = host::with_graceful_shutdown(agent, flags);
+        if is_served {
+            serve_agent(flags, control_plane, &name, &agent, parts).await?;
+        }
     }
     let (ready, shutdown) = (agent.ready(), parts.shutdown.clone());
     parts.spawn("kubelet", async move {
@@ -260,6 +257,7 @@ pub(super) async fn proxy(
     };
     let proxy = Proxy::new(client, dataplane, config)
         .with_node()
+        .sparing(host::spared(flags))
         .with_health_checks(HealthPorts::new(vec![flags.node_ip()], HEALTH_PATIENCE));
     let mut status = proxy.status();
     parts.spawn("kube-proxy", proxy.run(parts.shutdown.clone()));

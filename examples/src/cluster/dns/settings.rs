@@ -1,13 +1,12 @@
 //! Whom cluster DNS asks: the machine's own servers, or those that a ConfigMap names.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::Client;
 use kube::api::ListParams;
-use kube_netproxy::dns::Config;
+use kube_netproxy::dns::Upstreams;
 use serde_json::json;
 
 use crate::Failure;
@@ -17,16 +16,11 @@ use crate::rights::DNS_ACCOUNT;
 /// The ConfigMap in `kube-system`.
 pub(super) const MAP: &str = "kube-dns";
 
-/// The servers and the search list of a `resolv.conf`.
-pub(super) fn of_machine(resolv: &str) -> Config {
-    let lines = |word: &'static str| resolv.lines().filter_map(move |line| line.trim().strip_prefix(word));
-    let upstreams = lines("nameserver").filter_map(|ip| Some(SocketAddr::new(ip.trim().parse().ok()?, 53)));
-    let search = lines("search").next_back().unwrap_or_default().split_whitespace();
-    Config {
-        upstreams: upstreams.collect(),
-        search_domains: search.map(Into::into).collect(),
-        ..Config::default()
-    }
+/// The servers and the search list of this machine, now.
+pub(super) fn of_machine() -> Upstreams {
+    Upstreams::from_resolv_conf(&String::from_utf8_lossy(
+        &std::fs::read("/etc/resolv.conf").unwrap_or_default(),
+    ))
 }
 
 /// Lets the servers of all machines follow the ConfigMap.

@@ -16,6 +16,7 @@ use super::joined::Joined;
 use super::servers::Servers;
 use super::settings::Settings;
 use crate::cluster::command::JoinFlags;
+use crate::cluster::ranges;
 use crate::cluster::{objects, record};
 use crate::{Failure, client, kubeconfig, machine, node_identity, reach};
 
@@ -48,6 +49,10 @@ pub(super) async fn discover(flags: &JoinFlags) -> Result<Joined, Failure> {
     let settings = Settings::fetch(&newcomer).await.map_err(|error| told(&info.server, error))?;
     refuse_taken(&newcomer, &name, &info.server).await?;
     let joined = Joined::new(info, name, settings, flags);
+    let own = joined.flags(&flags.data_dir)?;
+    let server =
+        joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
+    ranges::refuse_overlap(ranges::of(&own), &ranges::networks(&own)?, server.map(|server| server.ip()))?;
     // What an attempt has left that did not come to its end, maybe with another cluster.
     record::remove(&config(&joined, &flags.data_dir).dir)?;
     Ok(joined)

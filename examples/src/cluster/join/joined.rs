@@ -38,6 +38,8 @@ pub(super) struct Joined {
     cgroup_driver: Option<String>,
     #[serde(default)]
     images: crate::node_role::ImageFlags,
+    #[serde(default)]
+    no_firewall_rules: bool,
     pub(super) settings: Settings,
 }
 
@@ -53,6 +55,7 @@ impl Joined {
             runtime: None,
             cgroup_driver: None,
             images: Default::default(),
+            no_firewall_rules: false,
             settings,
         };
         joined.with(flags)
@@ -66,6 +69,7 @@ impl Joined {
             runtime: flags.runtime.as_ref().map(Runtime::to_string).or(self.runtime),
             cgroup_driver: flags.cgroup_driver.map(|driver| driver.to_string()).or(self.cgroup_driver),
             images: flags.images.or(self.images),
+            no_firewall_rules: flags.no_firewall_rules.unwrap_or(self.no_firewall_rules),
             ..self
         }
     }
@@ -117,7 +121,9 @@ impl Joined {
         if let Some(driver) = &self.cgroup_driver {
             flags.cgroup_driver = driver.parse()?;
         }
+        flags.no_firewall_rules = self.no_firewall_rules;
         let settings = &self.settings;
+        flags.kubelet.inherited.clone_from(&settings.kubelet);
         (flags.cluster_cidr, flags.service_cidr) = (settings.cluster_cidr, settings.service_cidr);
         if let Some(mode) = &settings.pod_network {
             flags.pod_network = mode.parse()?;

@@ -1,13 +1,13 @@
 //! Takes a machine out of the cluster that it has joined.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use kube::api::DeleteParams;
 use kube::config::Kubeconfig;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
 use super::drain::drain;
@@ -17,7 +17,7 @@ use crate::cluster::command::LeaveFlags;
 use crate::cluster::group::Seat;
 use crate::cluster::{Flags, clean, objects, record};
 use crate::progress::Progress;
-use crate::state_dir::StateDir;
+use crate::state_dir::{StateDir, holder};
 use crate::{Failure, client, reach};
 
 /// How long the node's process may take to end.
@@ -41,6 +41,7 @@ pub(in crate::cluster) async fn leave(flags: LeaveFlags) -> Result<(), Failure> 
             );
         }
     };
+    crate::cluster::service::uninstall_for(dir).await?;
     Progress::new().say(&format!("{name} has left {server}"));
     Ok(())
 }
@@ -122,36 +123,5 @@ async fn delete(client: &Client, name: &str) -> Result<(), Failure> {
     match objects::all::<Node>(client).delete(name, &DeleteParams::default()).await {
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
         deleted => Ok(deleted.map(drop)?),
-    }
-}
-
-/// The process that has the folder: it keeps the lock open.
-fn holder(dir: &Path) -> Option<Pid> {
-    let lock = dir.canonicalize().ok()?.join("lock");
-    let has = |process: &PathBuf| {
-        let files = std::fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
-        files.into_iter().any(|file| std::fs::read_link(file.path()).is_ok_and(|open| open == lock))
-    };
-    // Not `self`, which is one of them under another name.
-    let is_process = |path: &PathBuf| {
-        path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.parse::<u32>().is_ok())
-    };
-    let mut processes =
-        std::fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path()).filter(is_process);
-    Pid::from_raw(processes.find(has)?.file_name()?.to_str()?.parse().ok()?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn whoever_has_the_folder_is_found() {
-        let dir = tempfile::tempdir().unwrap();
-        assert_eq!(holder(dir.path()), None);
-        let held = StateDir::open(dir.path()).unwrap();
-        assert_eq!(holder(dir.path()), Some(rustix::process::getpid()));
-        drop(held);
-        assert_eq!(holder(dir.path()), None);
     }
 }

@@ -16,18 +16,19 @@ mod token;
 
 use std::path::Path;
 
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::command::JoinFlags;
 use super::group::{self, Keys, Seat};
-use super::{Parts, metrics, parts_failed, start_again, statics};
+use super::lifecycle::{self, start_again};
+use super::{Flags, Parts, host, metrics, statics};
 use crate::Failure;
 use crate::progress::Progress;
 use crate::state_dir::StateDir;
 use joined::Joined;
 pub(super) use leave::leave;
 pub(super) use publish::{APPROVER, announce, publish};
+pub(super) use settings::published_ranges;
 pub(super) use token::TokenCommand;
 
 /// Makes this machine a node, and runs that node until `shutdown`.
@@ -41,24 +42,12 @@ pub(super) async fn run(flags: JoinFlags, shutdown: CancellationToken) -> Result
         .into());
     }
     let _ours = StateDir::open(&dir)?;
-    let mut progress = Progress::new();
-    let mut parts = Parts { tasks: JoinSet::new(), shutdown: shutdown.child_token() };
-    let started = tokio::select! {
-        started = start(&flags, &mut parts, &mut progress) => started,
-        failed = parts_failed(&shutdown) => failed,
-    };
-    let ended = match started {
-        Ok(()) => parts.run().await,
-        Err(error) => Err(error),
-    };
-    if ended.is_ok() {
-        progress.say("stopping; containers go on, and `cluster join` with the same --data-dir adopts them");
-    }
-    parts.stop().await;
-    ended
+    let start = async |parts: &mut Parts, progress: &mut Progress| start(&flags, parts, progress).await;
+    let farewell = "stopping; containers go on, and `cluster join` with the same --data-dir adopts them";
+    lifecycle::live(shutdown, start, |_| farewell.to_owned()).await
 }
 
-async fn start(flags: &JoinFlags, parts: &mut Parts, progress: &mut Progress) -> Result<(), Failure> {
+async fn start(flags: &JoinFlags, parts: &mut Parts, progress: &mut Progress) -> Result<Flags, Failure> {
     let joined = match Joined::read(&flags.data_dir)? {
         Some(joined) => discover::again(joined, flags).await?,
         None => discover::discover(flags).await?,
@@ -71,7 +60,7 @@ async fn start(flags: &JoinFlags, parts: &mut Parts, progress: &mut Progress) ->
         "\n  This machine is the node {} of {}.\n\n  Ctrl-C stops its agent; its containers go on, and `cluster join` adopts them. `cluster leave` takes it out.",
         joined.node_name, joined.server,
     ));
-    Ok(())
+    joined.flags(&flags.data_dir)
 }
 
 async fn as_node(
@@ -85,6 +74,7 @@ async fn as_node(
     joined.settings = discover::settings(&joined, &identity.client()).await;
     joined.write(dir)?;
     forget_token(flags);
+    host::start(&joined.flags(dir)?, parts, progress).await?;
     progress.ready("cluster", &joined.server);
     progress.ready("identity", &format!("system:node:{}", joined.node_name));
     let following = node::follow_servers(joined.clone(), dir.clone(), servers, identity.client());
@@ -115,6 +105,7 @@ async fn with_control_plane(
     let own = group::seated(own)?;
     joined.write(dir)?;
     forget_token(flags);
+    host::start(&own, parts, progress).await?;
     let control_plane = statics::start(&own, parts, progress).await?;
     metrics::start(&own, &control_plane, parts, progress).await?;
     progress.say(&format!("\n  export KUBECONFIG={}", own.kubeconfig().display()));
@@ -130,6 +121,11 @@ fn forget_token(flags: &JoinFlags) {
     }
     let error = start_again(["join".into(), "--data-dir".into(), flags.data_dir.clone().into()]);
     tracing::warn!(%error, "the token stays among the arguments of this process");
+}
+
+/// The flags of the node in this folder, if it has joined a cluster.
+pub(super) fn flags_of(dir: &Path) -> Result<Option<Flags>, Failure> {
+    Joined::read(dir)?.map(|joined| joined.flags(dir)).transpose()
 }
 
 /// Keeps a machine that has joined a cluster from starting one of its own in the same folder.

@@ -15,7 +15,7 @@ use super::servers::Servers;
 use crate::Failure;
 use crate::cluster::control_plane::until;
 use crate::cluster::node::{Clients, agent_config, around};
-use crate::cluster::{Parts, Runtime, dns};
+use crate::cluster::{Parts, Runtime, dns, host};
 use crate::node_role::serve_kubelet_as;
 use crate::progress::Progress;
 
@@ -40,18 +40,19 @@ pub(super) async fn start(
     });
     let clients = Clients { services: client.clone(), policies: client.clone() };
     let (runtime, others) = around(&flags, clients, name, parts, progress).await?;
-    let mut config = agent_config(dir, name, joined.node_ip())?;
+    let mut config = agent_config(dir, name, joined.node_ip());
     if joined.node_ip().is_ipv4() {
         dns::serve(&flags, name, client.clone(), others, parts).await?;
         config.labels.extend([dns::label()]);
     }
-    config.kubelet_port = flags.kubelet_port;
+    host::configure(&mut config, &flags)?;
     config.cluster_dns.clone_from(&joined.settings.dns);
     config.cluster_domain.clone_from(&joined.settings.domain);
     if flags.runtime() == Runtime::Fake {
         config.files = Files::Skip;
     }
     let agent = Agent::new(client.clone(), runtime, Vec::new(), Clock::system(), config)?;
+    let agent = host::with_graceful_shutdown(agent, &flags);
     serve(joined, dir, &agent, client, parts).await?;
     let (ready, shutdown) = (agent.ready(), parts.shutdown.clone());
     parts.spawn("kubelet", async move {

@@ -58,6 +58,7 @@ pub(in crate::cluster) fn publish(
         dns: dns::address(flags).into_iter().collect(),
         domain: "cluster.local".into(),
         pod_network: Some(flags.pod_network.to_string()),
+        kubelet: flags.kubelet.fields(),
     };
     let [cluster, kubelet] = settings.objects(&info.server, &shown::first_machine(flags));
     let settings = [cluster, kubelet, shown::proxy(flags)];

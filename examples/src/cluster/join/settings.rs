@@ -7,10 +7,10 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
 use kube::api::DynamicObject;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::Failure;
-use crate::cluster::objects;
+use crate::cluster::{KubeletFlags, objects};
 
 const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
 const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
@@ -29,6 +29,9 @@ pub(super) struct Settings {
     pub(super) domain: String,
     /// How nodes reach each other's pods, which they have to agree on.
     pub(super) pod_network: Option<String>,
+    /// The fields of the `KubeletConfiguration` that are the same on all nodes.
+    #[serde(default)]
+    pub(super) kubelet: Map<String, Value>,
 }
 
 impl Settings {
@@ -42,11 +45,12 @@ impl Settings {
             cluster[key] = value.clone();
         }
         // The agents' serving certificates have to be of the cluster's authority: others are not believed.
-        let kubelet = json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
+        let mut kubelet = json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
             "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": true},
                 "x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"}},
             "authorization": {"mode": "Webhook"}, "clusterDNS": self.dns, "clusterDomain": self.domain,
             "rotateCertificates": true, "serverTLSBootstrap": true, "staticPodPath": "/etc/kubernetes/manifests"});
+        self.kubelet.iter().for_each(|(field, value)| kubelet[field] = value.clone());
         let map = |(name, key): (&str, &str), content: &Value| {
             let text = serde_saphyr::to_string(content).unwrap_or_else(|_| content.to_string());
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "kube-system"},
@@ -91,6 +95,7 @@ impl Settings {
             dns: dns.filter_map(|ip| ip.as_str()?.parse().ok()).collect(),
             domain: agent["clusterDomain"].as_str().unwrap_or("cluster.local").to_owned(),
             pod_network: annotation(WAYS).cloned(),
+            kubelet: KubeletFlags::fields_of(&agent),
         })
     }
 
@@ -103,8 +108,19 @@ impl Settings {
             dns: vec!["10.96.0.10".parse().unwrap()],
             domain: "cluster.local".into(),
             pod_network: Some("vxlan".into()),
+            kubelet: Map::from_iter([("shutdownGracePeriod".into(), "30s".into())]),
         }
     }
+}
+
+/// The ranges of Services, pods and load balancers that the ConfigMap `kubeadm-config` names.
+pub(in crate::cluster) fn published_ranges(map: Value) -> [Option<IpNet>; 3] {
+    let object = |value| serde_json::from_value(value).ok();
+    let no_kubelet = object(json!({"data": {KUBELET.1: "{}"}}));
+    let settings =
+        object(map).zip(no_kubelet).and_then(|(cluster, kubelet)| Settings::read(&cluster, &kubelet).ok());
+    settings
+        .map_or([None; 3], |read| [Some(read.service_cidr), Some(read.cluster_cidr), read.load_balancer_cidr])
 }
 
 #[cfg(test)]

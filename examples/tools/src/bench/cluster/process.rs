@@ -36,6 +36,8 @@ impl Cluster {
     pub(super) fn start(dir: &Path) -> Result<Self, Failure> {
         let (program, started) = (program()?, Instant::now());
         let mut command = Command::new(&program);
+        // A nearly full disk is no reason to measure nothing.
+        command.args(["--eviction-hard", "memory.available<100Mi", "--image-gc-high-threshold", "100"]);
         command.arg("--data-dir").arg(dir).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().map_err(|error| format!("{}: {error}", program.display()))?;
         let stdout = child.stdout.take().ok_or("the cluster has no output")?;

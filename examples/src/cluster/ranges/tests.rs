@@ -1,0 +1,100 @@
+use clap::Parser;
+use kube_store::{MemoryStore, StoreExt};
+
+use super::*;
+
+fn flags(line: &str) -> Flags {
+    Flags::parse_from(["cluster"].into_iter().chain(line.split_whitespace()))
+}
+
+fn lan(address: &str) -> Network {
+    Network::Address(address.parse().unwrap(), "eth0".into())
+}
+
+fn route(to: &str) -> Network {
+    Network::Route(to.parse().unwrap(), Some("192.0.2.10".parse().unwrap()))
+}
+
+fn shown(ranges: Result<Ranges, String>) -> String {
+    ranges.map_or_else(|error| error, |ranges| ranges.map(|range| range.to_string()).join(" "))
+}
+
+#[test]
+fn a_new_cluster_keeps_out_of_the_machines_networks() {
+    let resolver = Network::Resolver("10.244.0.53".parse().unwrap());
+    for (line, network, expected) in [
+        ("", lan("192.0.2.2/24"), "10.96.0.0/12 10.244.0.0/16 10.112.0.0/24"),
+        ("", lan("10.99.0.1/24"), "10.42.0.0/16 10.244.0.0/16 10.112.0.0/24"),
+        ("", resolver, "10.96.0.0/12 10.42.0.0/16 10.112.0.0/24"),
+        ("", route("10.0.0.0/8"), "172.24.0.0/16 172.25.0.0/16 172.26.0.0/24"),
+        ("--cluster-cidr 10.100.0.0/16", lan("192.0.2.2/24"), "10.42.0.0/16 10.100.0.0/16 10.112.0.0/24"),
+        (
+            "--service-cidr 10.96.0.0/12",
+            lan("10.99.0.1/24"),
+            "--service-cidr 10.96.0.0/12 overlaps this machine's address 10.99.0.1/24 on eth0",
+        ),
+        (
+            "--service-cidr 10.0.0.0/8 --cluster-cidr 10.1.0.0/16",
+            lan("192.0.2.2/24"),
+            "--cluster-cidr 10.1.0.0/16 overlaps --service-cidr 10.0.0.0/8",
+        ),
+    ] {
+        let found = shown(choice::choose(typed(&flags(line)), &HostNetwork::new([network])));
+        assert!(found.starts_with(expected), "{line}: {found}");
+    }
+}
+
+#[test]
+fn a_cluster_that_exists_keeps_its_ranges() {
+    let known = ["10.43.0.0/16", "10.42.0.0/16", "10.112.0.0/24"].map(|range| range.parse().ok());
+    let stored = Stored { ranges: known, ..Stored::default() };
+    for (line, expected) in [
+        ("", "10.43.0.0/16 10.42.0.0/16 10.112.0.0/24"),
+        (
+            "--service-cidr 10.43.0.0/20 --load-balancer-cidr 10.7.0.0/24",
+            "10.43.0.0/20 10.42.0.0/16 10.7.0.0/24",
+        ),
+        (
+            "--service-cidr 10.96.0.0/12",
+            "--service-cidr 10.96.0.0/12: this cluster's Services have addresses of 10.43.0.0/16",
+        ),
+    ] {
+        let found = shown(choice::keep(typed(&flags(line)), &stored));
+        assert!(found.starts_with(expected), "{line}: {found}");
+    }
+}
+
+#[tokio::test]
+async fn the_ranges_of_earlier_versions_are_found_in_the_store() {
+    let (dir, store) = (tempfile::tempdir().unwrap(), MemoryStore::new());
+    let kept = async |line| {
+        let stored = Stored::read(dir.path(), Some(&store)).await.unwrap();
+        stored.map(|stored| shown(choice::keep(typed(&flags(line)), &stored)))
+    };
+    assert_eq!(kept("").await, None);
+    store.put("/registry/core/namespaces/default", "{}").await.unwrap();
+    store
+        .put("/registry/core/services/default/kubernetes", r#"{"spec":{"clusterIP":"10.43.0.1"}}"#)
+        .await
+        .unwrap();
+    assert!(
+        kept("")
+            .await
+            .unwrap()
+            .ends_with("use 10.43.0.1, which is not in 10.96.0.0/12: name their range with --service-cidr")
+    );
+    assert!(kept("--service-cidr 10.43.0.0/16").await.unwrap().starts_with("10.43.0.0/16 "));
+    let published = r#"{"metadata":{},"data":{"ClusterConfiguration":"networking: {podSubnet: 10.1.0.0/16, serviceSubnet: 10.43.0.0/16}"}}"#;
+    store.put("/registry/core/configmaps/kube-system/kubeadm-config", published).await.unwrap();
+    assert_eq!(kept("").await.unwrap(), "10.43.0.0/16 10.1.0.0/16 10.112.0.0/24");
+}
+
+#[test]
+fn routes_into_the_cluster_are_no_overlap() {
+    let (ranges, server) = (of(&flags("")), "192.0.2.10".parse().ok());
+    let routed = HostNetwork::new([route("10.112.0.0/24")]);
+    assert_eq!((refuse_overlap(ranges, &routed, server), conflicts(ranges, &routed)), (Ok(()), Vec::new()));
+    let inside = HostNetwork::new([lan("10.99.0.1/24")]);
+    assert!(refuse_overlap(ranges, &inside, server).unwrap_err().contains("address 10.99.0.1/24 on eth0"));
+    assert_eq!(conflicts(ranges, &inside).len(), 1);
+}
