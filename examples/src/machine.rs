@@ -75,8 +75,8 @@ where
     receiver
 }
 
-/// The machine's networks that overlap one of `ranges`, as they change.
-pub(crate) fn networks_within(ranges: Vec<IpNet>) -> watch::Receiver<Vec<IpNet>> {
+/// The machine's networks that overlap one of `ranges`, as they change. Needs a tokio runtime.
+pub fn networks_within(ranges: Vec<IpNet>) -> watch::Receiver<Vec<IpNet>> {
     follow(move || {
         let networks = HostNetwork::read().ok()?.networks.into_iter();
         let within = networks.filter(|network| ranges.iter().any(|range| network.overlaps(*range)));

@@ -56,6 +56,7 @@ async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> 
     let proxy = Proxy::new(client, dataplane, config)
         .with_node()
         .with_service_cidrs()
+        .sparing(examples::machine::networks_within(vec!["0.0.0.0/0".parse()?, "::/0".parse()?]))
         .with_health_checks(HealthPorts::new(ports, patience));
     let mut metrics = Registry::default();
     proxy.metrics().register(&mut metrics);

@@ -73,8 +73,10 @@ impl Patient {
         let joined = join::flags_of(&flags.data_dir)?;
         let is_worker = joined.is_some() && !flags.data_dir.join("pki/ca.key").exists();
         let known = joined.map_or_else(|| ranges::remembered(&flags), |joined| Ok(Some(joined)))?;
-        let (is_new, runs) =
-            (!flags.data_dir.join("lock").exists(), state_dir::holder(&flags.data_dir).is_some());
+        let (is_new, runs) = (
+            !flags.data_dir.join("pki").exists() && known.is_none(),
+            state_dir::holder(&flags.data_dir).is_some(),
+        );
         Ok(Self { flags: known.unwrap_or(flags), is_new, is_worker, runs })
     }
 }

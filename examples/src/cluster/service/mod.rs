@@ -71,10 +71,11 @@ async fn install(typed: Vec<String>) -> Result<(), Failure> {
     let text = unit::text(PROGRAM, &arguments, &std::env::current_dir()?, &flags.data_dir);
     write(&format!("{UNIT}.env"), &unit::environment(environment), 0o600)?;
     write(UNIT, &text, 0o644)?;
-    for command in [&["daemon-reload"][..], &["enable", "--quiet", NAME], &["restart", NAME]] {
-        systemctl(command)
-            .await
-            .map_err(|error| format!("{error}\n`journalctl -u cluster` has the cause"))?;
+    systemctl(&["daemon-reload"]).await?;
+    systemctl(&["enable", "--quiet", NAME]).await?;
+    if let Err(error) = systemctl(&["restart", NAME]).await {
+        let cause = last_error().await.unwrap_or_else(|| error.to_string());
+        return Err(format!("{NAME} is installed, but does not start: {cause}").into());
     }
     let kubeconfig = Some(flags.kubeconfig()).filter(|file| file.exists());
     let export =
@@ -82,6 +83,13 @@ async fn install(typed: Vec<String>) -> Result<(), Failure> {
     Progress::new()
         .say(&format!("{NAME} is running, and starts at every boot; its log: journalctl -u cluster{export}"));
     Ok(())
+}
+
+/// What the unit's program has ended with.
+async fn last_error() -> Option<String> {
+    let log =
+        run("journalctl", &["--unit", NAME, "--since=-1min", "--lines=20", "--output=cat"]).await.ok()?;
+    log.lines().rev().find_map(|line| line.strip_prefix("error: ")).map(str::to_owned)
 }
 
 /// What the unit starts the program with.
@@ -140,14 +148,14 @@ pub(super) async fn uninstall_for(dir: &Path) -> Result<(), Failure> {
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
-    let output = Command::new("systemctl").args(arguments).output().await;
-    let output = output.map_err(|error| format!("systemctl: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
+    run("systemctl", arguments).await
+}
+
+async fn run(program: &str, arguments: &[&str]) -> Result<String, Failure> {
+    let output = Command::new(program).args(arguments).output().await;
+    let output = output.map_err(|error| format!("{program}: {error}"))?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => {
-            Err(format!("systemctl {}: {}", arguments.join(" "), said.lines().next().unwrap_or_default())
-                .into())
-        }
+        false => Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim()).into()),
     }
 }
