@@ -10,7 +10,8 @@ use sha2::{Digest, Sha256};
 
 use super::layer::digest_text;
 use super::name::normalize;
-use super::store::{Image, ImageConfig, ImageStore, blocking};
+use super::record::{Image, ImageConfig};
+use super::store::{ImageStore, blocking};
 use crate::{Error, Result};
 
 /// Where the content of an [`ImageFile`] comes from.

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use self::platform::Platform;
 pub(super) use self::platform::architecture;
-use super::store::ImageConfig;
+use super::record::ImageConfig;
 
 /// The largest manifest or configuration that is read, in bytes.
 pub(super) const MAX_DOCUMENT: u64 = 4 << 20;

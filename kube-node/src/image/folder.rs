@@ -84,6 +84,7 @@ impl ImportFolder {
         let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
         // Hidden files are those that rsync and others are still writing.
         let shown = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+        let shown = shown.filter(|entry| entry.path().is_file() || entry.path().is_dir());
         shown.map(|entry| (entry.path(), looks(&entry.path()).unwrap_or_default())).collect()
     }
 }

@@ -10,9 +10,10 @@ use futures::future::BoxFuture;
 use super::layer::extract;
 use super::layout::{self, Parts};
 use super::progress::{Meter, Metered, Progress};
+use super::record::Image;
 use super::scratch::Scratch;
 use super::stack::{Extractor, Origin, Staged};
-use super::store::{Image, ImageStore, blocking};
+use super::store::{ImageStore, blocking};
 use crate::{Error, Result};
 
 impl ImageStore {

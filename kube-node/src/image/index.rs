@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::store::{Image, ImageStore};
+use super::record::Image;
+use super::store::ImageStore;
 use crate::files;
 
 const LIST: &str = "images.json";

@@ -14,6 +14,7 @@ mod entry;
 mod fields;
 mod headers;
 mod pipe;
+mod sparse;
 mod stream;
 mod tree;
 
@@ -78,7 +79,7 @@ fn write(source: impl Read, target: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in archive.entries()? {
         let mut entry = entry.map_err(|error| io::Error::new(error.kind(), printable(&error.to_string())))?;
         let extended = headers.borrow_mut().end();
-        let path = tree::clean(&entry.path()?);
+        let path = tree::clean(sparse::name(&extended).unwrap_or(&entry.path()?));
         let written = writer.write(&mut entry, &path, &extended);
         written.map_err(|error| {
             io::Error::new(error.kind(), printable(&format!("{}: {error}", path.display())))

@@ -12,7 +12,7 @@
 //! | module | what |
 //! |---|---|
 //! | `name` | image names: `nginx` means `docker.io/library/nginx:latest` |
-//! | `store` | what images there are |
+//! | `store`, `record` | what images there are, and what is kept about each |
 //! | `index` | the list of them on disk |
 //! | `stack`, `keyed`, `scratch` | making an image's missing layers, each once |
 //! | `layer` | extracting a layer, safe against hostile archives |
@@ -39,6 +39,7 @@ mod name;
 pub(crate) mod progress;
 pub(crate) mod provider;
 mod pull;
+mod record;
 mod registry;
 mod scratch;
 mod stack;
@@ -51,5 +52,6 @@ pub use name::normalize;
 pub(crate) use name::repository;
 pub use progress::Progress;
 pub use provider::CredentialProviders;
+pub use record::{Image, ImageConfig};
 pub use registry::RegistryAccess;
-pub use store::{Image, ImageConfig, ImageStore};
+pub use store::ImageStore;

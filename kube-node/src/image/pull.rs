@@ -12,7 +12,7 @@ use super::garbage::KEEP_DOWNLOADS;
 use super::name::digest_name;
 use super::progress::{Meter, Progress};
 use super::registry::{Download, Fault, Reference, Resolved, Sources};
-use super::stack::{Extractor, Origin, Staged};
+use super::stack::{Extractor, MAX_LAYERS, Origin, Staged};
 use super::store::{ImageStore, blocking};
 use crate::seam::RegistryAuth;
 use crate::{Error, Result};
@@ -69,6 +69,9 @@ impl ImageStore {
         progress: &Progress,
     ) -> Result<String> {
         let (manifest, config) = sources.describe(resolved).await.map_err(|fault| fault.explain(name))?;
+        if manifest.layers.len() > MAX_LAYERS {
+            return Err(Fault::Content(format!("more than {MAX_LAYERS} layers")).explain(name));
+        }
         let mut origins: Vec<Box<dyn Origin + '_>> = Vec::new();
         for layer in &manifest.layers {
             let file = Download::file_name(layer).map_err(|fault| fault.explain(name))?;

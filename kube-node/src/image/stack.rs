@@ -16,14 +16,17 @@ use tokio::sync::{Semaphore, watch};
 use super::document::ConfigFile;
 use super::layer::{self, Extracted, digest_text};
 use super::progress::Progress;
+use super::record::Image;
 use super::scratch::Scratch;
-use super::store::{Image, ImageStore, blocking};
+use super::store::{ImageStore, blocking};
 use crate::{Error, Result};
 
 /// Layers of one image that are fetched and extracted at the same time.
 const PARALLEL: usize = 4;
 /// Those of all images; each has two threads.
 pub(super) const PARALLEL_IN_ALL: usize = 32;
+/// The most layers of an image: overlayfs stacks no more.
+pub(super) const MAX_LAYERS: usize = 500;
 
 /// The right to a layer; see the module's documentation.
 pub(super) type Lease = Arc<tokio::sync::Mutex<()>>;
@@ -156,6 +159,7 @@ fn at_least_one<'a>(diff_ids: Vec<String>, origins: Vec<Box<dyn Origin + 'a>>) -
         count if count != origins.len() => {
             Err(Error::Failed("configuration and manifest disagree about the layers".to_owned()))
         }
+        count if count > MAX_LAYERS => Err(Error::Failed(format!("more than {MAX_LAYERS} layers"))),
         0 => Ok((vec![digest_text(&Sha256::digest([]))], vec![Box::new(Empty)])),
         _ => Ok((diff_ids, origins)),
     }

@@ -2,9 +2,10 @@
 
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{
@@ -16,6 +17,7 @@ use tar::{Entry, EntryType};
 use super::CHUNK;
 use super::attributes::Attributes;
 use super::fields::{Fields, device, times};
+use super::sparse;
 use super::tree::{Tree, clean};
 
 const WHITEOUT: &[u8] = b".wh.";
@@ -85,22 +87,34 @@ impl Writer {
         extended: &[u8],
     ) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let mut file = File::from(
+        let file = File::from(
             self.tree.replace(name, |parent| openat(parent, name, flags, Mode::from_raw_mode(0o600)))?,
         );
-        let mut left = entry.size();
-        while left > 0 {
-            let piece = &mut self.buffer[..usize::try_from(left).map_or(CHUNK, |left| left.min(CHUNK))];
-            entry.read_exact(piece)?;
-            file.write_all(piece)?;
-            left -= piece.len() as u64;
-        }
+        let stored = entry.size();
+        let layout = sparse::layout(extended, entry, stored)?;
+        layout.pieces.into_iter().try_for_each(|piece| self.copy(entry, &file, piece))?;
+        layout.size.map_or(Ok(()), |size| file.set_len(size))?;
         if entry.size() >= LARGE {
             // Pages that are being written stay in the cache.
             let _only_advice = fadvise(&file, 0, None, Advice::DontNeed);
         }
         self.describe(&file, fields, extended)?;
         Ok(futimens(&file, &times(fields.mtime))?)
+    }
+
+    fn copy(
+        &mut self,
+        content: &mut impl Read,
+        file: &File,
+        (mut offset, mut left): (u64, u64),
+    ) -> io::Result<()> {
+        while left > 0 {
+            let piece = &mut self.buffer[..usize::try_from(left).map_or(CHUNK, |left| left.min(CHUNK))];
+            content.read_exact(piece)?;
+            file.write_all_at(piece, offset)?;
+            (offset, left) = (offset.saturating_add(piece.len() as u64), left - piece.len() as u64);
+        }
+        Ok(())
     }
 
     fn describe(&mut self, file: &impl AsFd, fields: &Fields, extended: &[u8]) -> io::Result<()> {

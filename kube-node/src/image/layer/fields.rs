@@ -3,7 +3,7 @@
 use std::io;
 
 use rustix::fs::{Gid, Mode, Timespec, Timestamps, Uid, makedev};
-use tar::Header;
+use tar::{EntryType, Header};
 
 /// What every entry says about its file.
 pub(super) struct Fields {
@@ -37,6 +37,27 @@ pub(super) fn device(header: &Header) -> io::Result<u64> {
     let (major, minor) =
         (or_blank(&raw[329..337], header.device_major())?, or_blank(&raw[337..345], header.device_minor())?);
     Ok(makedev(major.unwrap_or(0), minor.unwrap_or(0)))
+}
+
+/// Rewrites what Go's library takes in a header and ours does not: a blank size, a size of something that has no content, a checksum of signed
+/// bytes. Returns the size of its content if it only extends the next header.
+pub(super) fn mend(block: &mut [u8; 512]) -> Option<u64> {
+    use EntryType::{Block, Char, Directory, Fifo, GNULongLink, GNULongName, Link, Symlink, XHeader};
+    let mut header = Header::from_byte_slice(block).clone();
+    let counted = || block[..148].iter().chain(b"        ").chain(&block[156..]);
+    let sums = [
+        counted().map(|byte| i64::from(*byte)).sum(),
+        counted().map(|byte| i64::from(byte.cast_signed())).sum::<i64>(),
+    ];
+    let said = header.cksum().ok().map(i64::from).filter(|said| sums.contains(said))?;
+    let has_content = !matches!(header.entry_type(), Link | Symlink | Char | Block | Directory | Fifo);
+    let size = if has_content { or_blank(&header.as_old().size, header.entry_size()).ok()? } else { 0 };
+    if said != sums[0] || header.entry_size().ok() != Some(size) {
+        header.set_size(size);
+        header.set_cksum();
+        *block = *header.as_bytes();
+    }
+    matches!(header.entry_type(), XHeader | GNULongName | GNULongLink).then_some(size)
 }
 
 /// Times before 1970 become its beginning.

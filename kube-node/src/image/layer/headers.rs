@@ -1,7 +1,8 @@
 //! The headers before an entry, as they are in the archive.
 //!
 //! The tar library is wrong about them in two ways. It keeps long names and attributes in memory however long a hostile archive makes them, and it
-//! ends the value of an attribute at its first line break, which capabilities of files may contain.
+//! ends the value of an attribute at its first line break, which capabilities of files may contain. It is also stricter than Go's, so headers are
+//! mended on their way to it.
 
 use std::cell::RefCell;
 use std::io::{self, Read};
@@ -20,6 +21,8 @@ pub(super) struct Headers {
     noted: Option<Vec<u8>>,
     /// Where the padding of the last entry's content ends.
     padded: usize,
+    /// Where the next header begins, while that is known.
+    next: Option<usize>,
 }
 
 impl Headers {
@@ -27,6 +30,7 @@ impl Headers {
     pub(super) fn begin(&mut self) {
         self.noted = Some(Vec::new());
         self.padded = self.position.next_multiple_of(BLOCK);
+        self.next = Some(self.padded);
     }
 
     /// What follows is content. Returns the records of the extended header (POSIX.1-2001, `pax`) that came before it, if there was one.
@@ -75,6 +79,17 @@ impl<R: Read> Read for Noting<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut n = self.inner.read(buffer)?;
         let mut headers = self.headers.borrow_mut();
+        if n > 0
+            && headers.next == Some(headers.position)
+            && let Some(block) = buffer.first_chunk_mut::<BLOCK>()
+        {
+            self.inner.read_exact(block.get_mut(n..).unwrap_or_default())?;
+            n = n.max(BLOCK);
+            headers.next = super::fields::mend(block).and_then(|extension| {
+                (headers.position + BLOCK)
+                    .checked_add(usize::try_from(extension).ok()?.checked_next_multiple_of(BLOCK)?)
+            });
+        }
         // Some tools end an archive with its last byte of content, which Go's library takes.
         if n == 0 {
             n = headers.padded.saturating_sub(headers.position).min(buffer.len());

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::fs;
 
 use serde_json::json;
@@ -5,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::*;
 use crate::image::layer::digest_text;
-use crate::image::{ImageFile, Source};
+use crate::image::{ImageConfig, ImageFile, Source};
 
 fn digest(bytes: &[u8]) -> String {
     digest_text(&Sha256::digest(bytes))

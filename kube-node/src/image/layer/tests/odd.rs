@@ -39,6 +39,38 @@ fn a_fifo_has_blank_fields_and_its_mode() {
 }
 
 #[test]
+fn sizes_and_checksums_are_read_as_go_does() {
+    let (mut folder, mut empty) = (header(EntryType::Directory, 4096), header(EntryType::Regular, 0));
+    folder.set_path("short").unwrap();
+    folder.set_cksum();
+    empty.set_path("é").unwrap();
+    empty.as_old_mut().size.fill(0);
+    empty.set_cksum();
+    let signed = format!("{:07o}\0", empty.cksum().unwrap() - 2 * 256);
+    empty.as_old_mut().cksum.copy_from_slice(signed.as_bytes());
+    let tar = Tar::new().entry(EntryType::GNULongName, "././@LongLink", "", "long").append(&folder, b"");
+    let layer = extracted(&tar.append(&empty, b"").file("long/f", "x").bytes());
+    assert_eq!((read(&layer, "é"), read(&layer, "long/f")), (String::new(), "x".into()));
+    folder.as_old_mut().name[0] = b'S';
+    assert!(Tar::new().append(&folder, b"").unpack().1.is_err(), "a wrong checksum stays wrong");
+}
+
+#[test]
+fn sparse_files_have_their_holes() {
+    let in_content = format!("{:\0<512}abc", "2\n1\n2\n5\n1\n");
+    for (fields, content) in [
+        ("size=8 offset=1 numbytes=2 offset=5 numbytes=1", "abc"),
+        ("size=8 map=1,2,5,1", "abc"),
+        ("major=1 minor=0 realsize=8", &in_content),
+    ] {
+        let record = |field: &str| format!("{} GNU.sparse.{field}\n", field.len() + 15);
+        let records: String = fields.split(' ').chain(["name=f"]).map(record).collect();
+        let tar = Tar::new().entry(EntryType::XHeader, "x", "", &records).file("GNUSparseFile.0/f", content);
+        assert_eq!(read(&extracted(&tar.bytes()), "f"), "\0ab\0\0c\0\0", "{fields}");
+    }
+}
+
+#[test]
 fn names_are_read_as_go_does() {
     let tar = Tar::new()
         .entry(EntryType::XGlobalHeader, "/tmp/GlobalHead.1", "", "6 a=b\n")
