@@ -32,7 +32,7 @@ pub struct Command {
 enum Machines {
     /// Make this machine a node of a cluster that runs on another one. The first machine tells what to type: `cluster token create
     /// --print-join-command`. Ctrl-C stops the node's agent and leaves the containers running; `cluster join` goes on.
-    Join(JoinFlags),
+    Join(Box<JoinFlags>),
     /// Take this machine out of the cluster that it has joined: its pods go to others, its Node is deleted, and what was changed on the machine
     /// is taken back.
     Leave(LeaveFlags),
@@ -113,7 +113,7 @@ impl Command {
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
         match self.machines {
             None => super::run(self.flags, shutdown).await,
-            Some(Machines::Join(flags)) => join::run(flags, shutdown).await,
+            Some(Machines::Join(flags)) => join::run(*flags, shutdown).await,
             Some(Machines::Leave(flags)) => {
                 tokio::select! {
                     left = join::leave(flags) => left,

@@ -96,7 +96,7 @@ pub(super) async fn around(
     proxy(flags, clients.services.clone(), node, parts, progress).await?;
     let gate = policies(flags, clients.policies, node, parts, progress).await?;
     let others = mesh::start(flags, clients.services, node, parts, progress).await?;
-    Ok((open_runtime(flags, gate, progress).await?, others))
+    Ok((open_runtime(flags, gate, parts, progress).await?, others))
 }
 
 /// Keeps network policies in force where this cluster makes the pod network; what new pods wait at.
@@ -134,6 +134,7 @@ pub(super) fn enforce(
 pub(super) async fn open_runtime(
     flags: &Flags,
     gate: Option<Gate>,
+    parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<Arc<dyn Seam>, Failure> {
     Ok(match flags.runtime() {
@@ -144,7 +145,8 @@ pub(super) async fn open_runtime(
                 Some(gate) => Arc::new(GatedNetwork::new(network, gate)),
                 None => network,
             };
-            let runtime = flags.images.open_embedded(&flags.data_dir, network).await?;
+            let (runtime, images) = flags.images.open_embedded(&flags.data_dir, network).await?;
+            serve_images(images, parts);
             if flags.static_pods {
                 demo_image::build_roles(runtime.image_store()).await?;
             }
@@ -158,7 +160,7 @@ pub(super) async fn open_runtime(
         }
         Runtime::Cri(socket) => {
             let runtime = open_cri(&socket, flags.cgroup_driver).await?;
-            flags.images.beside_cri(&flags.data_dir, &runtime)?;
+            serve_images(flags.images.beside_cri(&flags.data_dir, &runtime)?, parts);
             let info = runtime.info().await?;
             progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));
             if !info.network_ready {
@@ -168,6 +170,14 @@ pub(super) async fn open_runtime(
             Arc::new(runtime)
         }
     })
+}
+
+fn serve_images(work: impl Future<Output = ()> + Send + 'static, parts: &mut Parts) {
+    let work = parts.shutdown.clone().run_until_cancelled_owned(work);
+    parts.spawn("images", async move {
+        work.await;
+        Ok::<_, Failure>(())
+    });
 }
 
 pub(super) fn agent_config(data_dir: &Path, node: &str, ip: IpAddr) -> kube_node::Config {

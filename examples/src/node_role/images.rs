@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use futures::future::{BoxFuture, FutureExt, join};
 use kube_node::image::{CredentialProviders, ImportFolder, RegistryAccess};
 use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{NetworkPlugin, Runtime};
@@ -52,7 +53,8 @@ impl ImageFlags {
         }
     }
 
-    /// The embedded runtime over `dir`, with its registries. From now on `images/` is imported in the background, and `cluster image` is served.
+    /// The embedded runtime over `dir` with its registries, and the work that imports `images/` and serves `cluster image`. That never ends, and
+    /// has to run before pods get images that are missing.
     ///
     /// # Errors
     /// If a file that the flags name is missing or invalid; as [`open_embedded_with`].
@@ -60,22 +62,22 @@ impl ImageFlags {
         &self,
         dir: &Path,
         network: Arc<dyn NetworkPlugin>,
-    ) -> Result<EmbeddedRuntime, Failure> {
+    ) -> Result<(EmbeddedRuntime, BoxFuture<'static, ()>), Failure> {
         let access = self.access(dir)?;
         self.install_providers()?;
         let folder = ImportFolder::claim(dir)?;
         let runtime = open_embedded_with(dir, network).await?;
         runtime.image_store().set_registry_access(access);
-        tokio::spawn(folder.watch(runtime.image_store()));
-        server::start(dir, runtime.images(), Some(runtime.image_store().clone()))?;
-        Ok(runtime)
+        let serving = server::listen(dir, runtime.images(), Some(runtime.image_store().clone()))?;
+        let work = join(folder.watch(runtime.image_store()), serving).map(drop).boxed();
+        Ok((runtime, work))
     }
 
-    /// Does what is left to do for a CRI runtime, which pulls and imports by itself.
+    /// The work that serves `cluster image` for a CRI runtime, which pulls and imports by itself. It never ends.
     ///
     /// # Errors
     /// With `--private-registry`; if the plugins' configuration is invalid.
-    pub fn beside_cri(&self, dir: &Path, runtime: &dyn Runtime) -> Result<(), Failure> {
+    pub fn beside_cri(&self, dir: &Path, runtime: &dyn Runtime) -> Result<BoxFuture<'static, ()>, Failure> {
         const OWN: &str = "a CRI runtime has its own settings for registries, as containerd's hosts.toml";
         if self.private_registry.is_some() {
             return Err(format!("--private-registry is for the embedded runtime: {OWN}").into());
@@ -84,7 +86,7 @@ impl ImageFlags {
             tracing::warn!("{} has no effect: {OWN}", dir.join(REGISTRIES).display());
         }
         self.install_providers()?;
-        server::start(dir, runtime.images(), None)
+        server::listen(dir, runtime.images(), None)
     }
 
     fn access(&self, dir: &Path) -> Result<RegistryAccess, Failure> {

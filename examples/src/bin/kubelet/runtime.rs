@@ -19,12 +19,14 @@ pub(crate) async fn open(flags: &Flags, settings: &Settings) -> Result<Arc<dyn R
         Some(url) => {
             let socket = Path::new(url.strip_prefix("unix://").unwrap_or(url));
             let runtime = open_cri(socket, settings.cgroup_driver).await?;
-            flags.images.beside_cri(&flags.root_dir, &runtime)?;
+            tokio::spawn(flags.images.beside_cri(&flags.root_dir, &runtime)?);
             Arc::new(runtime)
         }
         None => {
             let network = network::of_pods(flags, settings)?;
-            Arc::new(flags.images.open_embedded(&flags.root_dir, Arc::new(network)).await?)
+            let (runtime, images) = flags.images.open_embedded(&flags.root_dir, Arc::new(network)).await?;
+            tokio::spawn(images);
+            Arc::new(runtime)
         }
     })
 }

@@ -47,7 +47,7 @@ pub(super) async fn start(
     // Pods with a network of their own wait for it; those of the control plane have the machine's.
     let policies = node::enforce(flags, control_plane.accounts()(rights::POLICIES), &host, parts)?;
     let (gate, enforced) = policies.unzip();
-    let runtime = node::open_runtime(flags, gate, progress).await?;
+    let runtime = node::open_runtime(flags, gate, parts, progress).await?;
     let (seat, program) = (Seat::read(&flags.data_dir)?, program(&*runtime).await?);
     let config = node::first_config(flags, &host, dns::address(flags))?;
     let running = node::run_agent(flags, &control_plane, runtime, config, node::Way::Network, parts);

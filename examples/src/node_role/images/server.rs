@@ -7,12 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures::future::BoxFuture;
 use kube_node::image::{Image, ImageStore, Progress};
 use kube_node::seam::{ImageService, ImageStatus};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 use super::protocol::{Reply, Request, at_socket};
 use crate::Failure;
@@ -34,19 +36,20 @@ struct Session {
     progress: Progress,
 }
 
-/// Listens in `dir`, which is this process's, for as long as the process lives.
-pub(super) fn start(
+/// Listens in `dir`, which is this process's; the future serves until it is dropped.
+pub(super) fn listen(
     dir: &Path,
     images: Arc<dyn ImageService>,
     store: Option<ImageStore>,
-) -> Result<(), Failure> {
+) -> Result<BoxFuture<'static, ()>, Failure> {
     let bind = |path: &Path| {
         let _none = std::fs::remove_file(path);
         UnixListener::bind(path)
     };
     let listener =
         at_socket(dir, bind).map_err(|error| format!("listen on {}/images.sock: {error}", dir.display()))?;
-    tokio::spawn(async move {
+    Ok(Box::pin(async move {
+        let mut sessions = JoinSet::new();
         loop {
             let session = Session {
                 images: images.clone(),
@@ -55,12 +58,12 @@ pub(super) fn start(
                 progress: Progress::default(),
             };
             match listener.accept().await {
-                Ok((stream, _)) => drop(tokio::spawn(session.serve(stream))),
+                Ok((stream, _)) => drop(sessions.spawn(session.serve(stream))),
                 Err(_out_of_descriptors) => tokio::time::sleep(TICK).await,
             }
+            while sessions.try_join_next().is_some() {}
         }
-    });
-    Ok(())
+    }))
 }
 
 impl Session {
