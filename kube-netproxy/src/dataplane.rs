@@ -66,6 +66,11 @@ pub trait Dataplane: Debug + Send + Sync {
         false
     }
 
+    /// Whether it heeds `PolicyRules::egress_to_node`. With one that does not, pods reach their node whatever policies say. Default: no.
+    fn honours_egress_to_node(&self) -> bool {
+        false
+    }
+
     /// Makes network policies as in `rules`, in one step: what they do not hold is gone afterwards. Connections that exist live on.
     ///
     /// # Errors

@@ -169,6 +169,10 @@ impl Dataplane for Nftables {
         true
     }
 
+    fn honours_egress_to_node(&self) -> bool {
+        true
+    }
+
     async fn apply_policies(&self, rules: &PolicyRules) -> Result<Applied> {
         let _turn = self.turn.lock().await;
         let disturbed = self.policies.take();

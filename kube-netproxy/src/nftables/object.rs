@@ -44,6 +44,8 @@ impl Hook {
     /// What pods may send, and then what they may receive; both after services have refused.
     pub(super) const EGRESS: Self = Self { kind: "filter", number: 2, priority: 10 };
     pub(super) const INGRESS: Self = Self { kind: "filter", number: 2, priority: 11 };
+    /// What pods may send to their node.
+    pub(super) const INPUT: Self = Self { kind: "filter", number: 1, priority: 10 };
 }
 
 /// What a map's data is.
