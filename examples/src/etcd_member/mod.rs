@@ -11,7 +11,7 @@ mod tls;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use kube_store::engine::LogEngine;
+use kube_store::engine::{Format, LogEngine};
 use kube_store::raft::{RaftConfig, RaftStore};
 use kube_store::{EmbeddedStore, EtcdServer};
 use tokio::task::JoinSet;
@@ -44,8 +44,9 @@ async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
     let pages = listen_all(&flags.listen_metrics_urls, tls.as_ref()).await?;
     let peers = listen_all(&flags.listen_peer_urls, shown.as_ref()).await?;
     let clients = |server| async move { serve(&server, places, pages, shutdown).await };
-    make_private(&flags.data_dir)?;
     let (dir, (store, config)) = (flags.data_dir.display(), flags.configs());
+    Format::Log.check(&flags.data_dir).map_err(|error| format!("{dir}: {error}"))?;
+    make_private(&flags.data_dir)?;
     let engine = LogEngine::open(&flags.data_dir).map_err(|error| format!("{dir}: {error}"))?;
     if !peers.is_empty() {
         let raft = RaftConfig { store, ..RaftConfig::single() };

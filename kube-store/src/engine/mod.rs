@@ -71,6 +71,7 @@
 //! # }
 //! ```
 
+mod folder;
 mod log;
 #[cfg(feature = "server")]
 mod measured;
@@ -85,6 +86,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+pub use self::folder::Format;
 pub use self::log::LogEngine;
 #[cfg(feature = "server")]
 pub use self::measured::{DiskMetrics, Measured};

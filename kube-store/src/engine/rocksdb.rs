@@ -7,7 +7,7 @@ use rocksdb::{
     BlockBasedOptions, Cache, DB, ErrorKind, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
 };
 
-use super::{Batch, Engine, Visit};
+use super::{Batch, Engine, Format, Visit};
 
 /// Values are in memory already; these only smooth compaction.
 const CACHE_BYTES: usize = 8 << 20;
@@ -25,8 +25,10 @@ impl RocksDbEngine {
     /// Opens or creates the database. Blocks.
     ///
     /// # Errors
-    /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) when another process has it, else what the disk said.
+    /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) when another process has it, [`InvalidData`](io::ErrorKind::InvalidData) when the
+    /// directory holds another [`Format`], else what the disk said.
     pub fn open(dir: &Path) -> io::Result<Self> {
+        Format::RocksDb.check(dir)?;
         let mut options = Options::default();
         options.create_if_missing(true);
         options.set_write_buffer_size(MEMTABLE_BYTES);

@@ -111,7 +111,10 @@ impl Change {
             value.truncate(length);
             decode(key, value)
         });
-        change.ok_or_else(|| Error::corrupt(format!("entry {}", key.escape_ascii())))?
+        change.ok_or_else(|| match key.first() {
+            Some(b'r') => Error::corrupt("it is that of a member of a Raft group: start it as that member"),
+            _ => Error::corrupt(format!("entry {}", key.escape_ascii())),
+        })?
     }
 }
 
@@ -143,7 +146,12 @@ fn decode(key: &[u8], body: Bytes) -> Option<Result<Change>> {
     Some(Ok(match kind {
         b'f' => match take_number(&mut value)? {
             FORMAT => Change::Format,
-            other => return Some(Err(Error::corrupt(format!("format {other} is not known")))),
+            other => {
+                let what = format!(
+                    "format {other} is not known: run the release that wrote it, or restore a snapshot"
+                );
+                return Some(Err(Error::corrupt(what)));
+            }
         },
         b'l' => {
             let mut time = || Some(Duration::from_millis(take_number(&mut value)?.try_into().ok()?));

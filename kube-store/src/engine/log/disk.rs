@@ -9,7 +9,7 @@ use rustix::fs::{Mode, OFlags};
 
 /// Bytes before the first frame of a segment.
 pub(super) const HEADER: u32 = 64;
-const MAGIC: &[u8; 16] = b"kube-store log 1";
+pub(crate) const MAGIC: &[u8; 16] = b"kube-store log 1";
 /// A segment in the making.
 const UNFINISHED: &str = "next";
 /// How much is filled with zeros before it is synced, so that commits do not wait behind all of it.

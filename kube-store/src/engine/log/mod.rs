@@ -46,11 +46,12 @@ use self::append::Preparing;
 use self::clean::Cleaner;
 use self::directory::Directory;
 use self::disk::Disk;
+pub(super) use self::disk::MAGIC;
 use self::frame::Mark;
 use self::kept::Kept;
 use self::recover::{Extent, Recovered};
 use self::window::FIRST;
-use super::{Batch, Engine, Keep, Visit};
+use super::{Batch, Engine, Format, Keep, Visit};
 
 /// What the buffers keep from one batch to the next.
 const KEEP: usize = 1 << 20;
@@ -104,8 +105,9 @@ impl LogEngine {
     ///
     /// # Errors
     /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) when another process has it, [`InvalidData`](io::ErrorKind::InvalidData)
-    /// when something that was synced is damaged or missing, else what the disk said.
+    /// when something that was synced is damaged or missing, or the directory holds another [`Format`], else what the disk said.
     pub fn open(dir: &Path) -> io::Result<Self> {
+        Format::Log.check(dir)?;
         std::fs::create_dir_all(dir)?;
         let (disk, lock) = Disk::lock(dir)?;
         Self::open_on(disk, lock, Sizes { least: 1 << 20, most: 64 << 20 })

@@ -1,0 +1,130 @@
+//! Whose data a directory holds, found out without writing to it.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use super::log::MAGIC;
+
+/// What keeps its data in a directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Format {
+    /// [`LogEngine`](super::LogEngine).
+    Log,
+    /// The log engine of a newer release.
+    NewerLog,
+    /// RocksDB.
+    RocksDb,
+    /// etcd: its data directory, or what `etcdctl snapshot restore` has made.
+    Etcd,
+    /// SQLite, as k3s and kine use it.
+    Sqlite,
+}
+
+/// A file or directory by which a format is known. The second and third are of etcd's `member` itself.
+const SIGNS: [(&str, Format); 7] = [
+    ("member/snap/db", Format::Etcd),
+    ("snap/db", Format::Etcd),
+    ("wal/0.tmp", Format::Etcd),
+    ("member/wal", Format::Etcd),
+    ("state.db", Format::Sqlite),
+    ("db/state.db", Format::Sqlite),
+    ("CURRENT", Format::RocksDb),
+];
+
+impl Format {
+    /// The formats of which `dir` holds data; none if it is empty or missing. Blocks.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn found_in(dir: &Path) -> io::Result<Vec<Self>> {
+        let signs = SIGNS.iter().filter(|(path, _)| dir.join(path).exists());
+        let mut found: Vec<Self> = signs.map(|(_, format)| *format).collect();
+        let entries = match std::fs::read_dir(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),
+            entries => entries?,
+        };
+        for entry in entries {
+            found.extend(Self::of_segment(&entry?.path()));
+        }
+        found.dedup();
+        Ok(found)
+    }
+
+    /// Refuses a directory with data of another format: opened beside that, a store would look empty. Blocks.
+    ///
+    /// # Errors
+    /// [`InvalidData`](io::ErrorKind::InvalidData) with what was found and what to do, else what the disk said.
+    pub fn check(self, dir: &Path) -> io::Result<()> {
+        let found = Self::found_in(dir)?;
+        let Some(other) = found.iter().find(|format| **format != self) else { return Ok(()) };
+        let beside =
+            if found.contains(&self) { " beside this store's own (move one of them away)" } else { "" };
+        let (what, remedy) = other.explained();
+        let message = format!("the directory holds {what}{beside}, and was left as it is: {remedy}");
+        Err(io::Error::new(io::ErrorKind::InvalidData, message))
+    }
+
+    fn explained(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Log => ("data of the embedded engine", "open it with that engine"),
+            Self::NewerLog => {
+                ("data in a newer format", "run the release that wrote it, or restore a snapshot")
+            }
+            Self::RocksDb => ("a RocksDB database", "open it with the RocksDB engine"),
+            Self::Sqlite => ("an SQLite database (state.db)", "use another directory"),
+            Self::Etcd => (
+                "etcd's data files (member/), as etcd and `etcdctl snapshot restore` write them",
+                "move it away, and restore a snapshot with `kube-store snapshot restore FILE --data-dir DIR`",
+            ),
+        }
+    }
+
+    /// A damaged segment is of no format, and left to the engine to name. RocksDB has files `*.log` too.
+    fn of_segment(path: &Path) -> Option<Self> {
+        let mut magic = [0; MAGIC.len()];
+        path.extension().filter(|extension| *extension == "log" && path.is_file())?;
+        File::open(path).ok()?.read_exact(&mut magic).ok()?;
+        match (magic.split_last()?, MAGIC.split_last()?) {
+            (found, own) if found == own => Some(Self::Log),
+            ((version, name), (_, own)) if name == own && version.is_ascii_digit() => Some(Self::NewerLog),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::LogEngine;
+
+    #[test]
+    fn foreign_data_is_refused_before_the_first_write() {
+        for (path, content, named) in [
+            ("member/snap/db", "", "etcdctl snapshot restore"),
+            ("snap/db", "", "etcd's data files"),
+            ("CURRENT", "MANIFEST-000005", "RocksDB"),
+            ("state.db", "", "SQLite"),
+            ("00000001.log", "kube-store log 2", "newer format"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, content).unwrap();
+            let error = LogEngine::open(dir.path()).unwrap_err();
+            assert!(error.to_string().contains(named), "{error}");
+            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "{named}");
+        }
+    }
+
+    #[test]
+    fn files_that_are_no_database_are_left_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("lost+found")).unwrap();
+        std::fs::write(dir.path().join("server.log"), "a line that somebody has logged").unwrap();
+        drop(LogEngine::open(dir.path()).unwrap());
+        assert_eq!(Format::found_in(dir.path()).unwrap(), [Format::Log]);
+        assert!(Format::RocksDb.check(dir.path()).unwrap_err().to_string().contains("embedded engine"));
+    }
+}
