@@ -17,6 +17,9 @@ pub struct EncryptionFlags {
     /// Whether that file is looked at every minute, and takes effect when it changes.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encryption_provider_config_automatic_reload: Option<bool>,
+    /// Start although some objects cannot be decrypted, to delete them when their key is lost.
+    #[arg(long)]
+    allow_undecryptable_objects: bool,
 }
 
 impl EncryptionFlags {
@@ -25,6 +28,7 @@ impl EncryptionFlags {
     /// # Errors
     /// If the file makes no sense.
     pub async fn apply(&self, builder: Builder) -> Result<Builder, Failure> {
+        let builder = if self.allow_undecryptable_objects { builder } else { builder.require_decryptable() };
         let Some(path) = &self.encryption_provider_config else { return Ok(builder) };
         let encryption = Encryption::open(path).await?;
         let reloads = self.encryption_provider_config_automatic_reload.unwrap_or_default();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::SignedDuration;
-use kube_store::{EtcdConfig, EtcdStore, RootedStore, Store};
+use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store};
 use tokio::time::Instant;
 
 use crate::Failure;
@@ -55,7 +55,7 @@ impl EtcdFlags {
     /// runtime.
     ///
     /// # Errors
-    /// If a file cannot be read, or none of the URLs answers for a while.
+    /// If a file cannot be read, or none of the URLs answers for a while, or a stock cluster has the prefix.
     pub async fn open(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
         let config = self.config(urls)?;
         let end = Instant::now() + PATIENCE;
@@ -75,7 +75,21 @@ impl EtcdFlags {
         let store: Arc<dyn Store> = Arc::new(store);
         Ok(match self.etcd_prefix.trim_end_matches('/') {
             PREFIX | "" => store,
-            prefix => Arc::new(RootedStore::new(store, format!("/{}", prefix.trim_start_matches('/')))),
+            prefix => rooted(store, format!("/{}", prefix.trim_start_matches('/'))).await?,
         })
     }
+}
+
+/// The keys below `root`. A stock API server with the same flag keeps its objects right there, where ours would never look.
+async fn rooted(store: Arc<dyn Store>, root: String) -> Result<Arc<dyn Store>, Failure> {
+    let namespaces = RangeRequest::prefix(format!("{root}/namespaces/")).with_limit(1).keys_only();
+    if let Some(found) = store.range(namespaces).await?.kvs.first() {
+        return Err(format!(
+            "etcd holds a stock Kubernetes cluster's objects, such as {}, which this server cannot read; nothing was written. \
+            Use another --etcd-prefix, and copy the objects with kubectl",
+            found.key.escape_ascii()
+        )
+        .into());
+    }
+    Ok(Arc::new(RootedStore::new(store, root)))
 }

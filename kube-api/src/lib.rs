@@ -47,6 +47,9 @@
 //!   [`Builder::admission_before`]).
 //!
 //! # Limits
+//! - A store with a stock cluster's objects is refused before the first write: keys and encoding differ from upstream's.
+//! - A body may take 168 MiB once it is decoded, and defaults may add as much, or 6 MiB of text; more is answered with 413. A 422
+//!   names at most 1,000 errors.
 //! - Requests in flight, bodies, patches and what waits for a slow client are bounded: see [`Config`] for the
 //!   server and [`serve::ServeConfig`] for connections. Lists are put together while they are read, so that a
 //!   client that does not read costs little.
@@ -168,6 +171,7 @@ pub mod serve;
 mod server;
 mod status;
 mod subresource;
+mod survey;
 pub mod table;
 pub mod token;
 mod view;

@@ -9,7 +9,7 @@ use super::Cipher;
 use super::kms::Kms;
 
 /// What every encrypted value begins with; no object does.
-const ENCRYPTED: &[u8] = b"k8s:enc:";
+pub(crate) const ENCRYPTED: &[u8] = b"k8s:enc:";
 
 /// One way to encrypt, or none.
 #[derive(Debug)]
@@ -115,6 +115,12 @@ impl Chain {
             }
         }
         Err(if errors.is_empty() { "no matching prefix found".to_owned() } else { several(&errors) })
+    }
+
+    /// Whether a value is of a key management service that does not answer now.
+    pub(super) fn waits_for_service(&self, data: &[u8]) -> bool {
+        let mut services = self.0.iter().filter_map(|provider| provider.service());
+        services.any(|service| !service.is_healthy() && data.starts_with(service.prefix().as_bytes()))
     }
 
     /// Encrypts a value.

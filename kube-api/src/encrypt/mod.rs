@@ -7,7 +7,8 @@
 //! - The first provider of a resource writes, all of them read. To take a new key into use, put it first; to encrypt anew what is stored, write
 //!   the objects again as they are.
 //! - What was stored plainly stays readable as long as `identity` is among the providers.
-//! - What cannot be decrypted is an error for whoever reads it, also in a list, and never counts as absent.
+//! - What cannot be decrypted is an error for whoever reads it, also in a list, and never counts as absent. With
+//!   [`Builder::require_decryptable`](crate::Builder::require_decryptable) a server that lacks a key does not start.
 //! - `aesgcm` and `kms` notice when a value was moved to another key of the store; `aescbc` and `secretbox` do not, and `aescbc` does not notice
 //!   every change either.
 //! - Keys of a key management service are asked for over its socket (API version 2 only). While it is gone, everything stays readable that was
@@ -36,6 +37,7 @@ use crate::error::{Error, Result};
 use crate::reload::Reloads;
 use rules::Rules;
 
+pub(crate) use chain::ENCRYPTED;
 pub(crate) use store::EncryptedStore;
 
 /// How often a file is looked at that may change.

@@ -35,6 +35,21 @@ impl Encryption {
         }
     }
 
+    /// Whether the key of a stored value is there. That of a KMS which is away is presumed: it often runs in a pod of this cluster.
+    pub(crate) async fn try_key(&self, found: &KeyValue) -> Result<(), String> {
+        if self.rules().of(&found.key).is_some_and(|chain| chain.waits_for_service(&found.value)) {
+            return Ok(());
+        }
+        // `aescbc` with a wrong key makes noise, and does not always notice.
+        let (plain, _) = self.open_value(&found.key, &found.value).await?;
+        let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&plain).is_ok();
+        if is_json || plain == found.value {
+            Ok(())
+        } else {
+            Err("what was decrypted is not JSON".to_owned())
+        }
+    }
+
     async fn decrypt(&self, kv: &mut KeyValue) -> Result<(), String> {
         // Keys without values, and those that are gone.
         if !kv.value.is_empty() {

@@ -37,6 +37,7 @@ use crate::pki::Identity;
 use crate::registry::Registry;
 use crate::reload::{self, Reloads, Watched};
 use crate::serve::FrontProxies;
+use crate::survey::Survey;
 
 /// Builds an [`ApiServer`].
 #[derive(Debug)]
@@ -56,6 +57,7 @@ pub struct Builder {
     trust: Trust,
     audit: Option<(Policy, Arc<dyn AuditSink>)>,
     encryption: Option<Encryption>,
+    requires_keys: bool,
     has_flow: bool,
     here: Here,
     endpoints: EndpointReconciler,
@@ -79,6 +81,7 @@ impl Builder {
             trust: Trust::default(),
             audit: None,
             encryption: None,
+            requires_keys: false,
             has_flow: false,
             here: Here::default(),
             endpoints: EndpointReconciler::default(),
@@ -246,6 +249,13 @@ impl Builder {
         self
     }
 
+    /// Refuses to start over objects whose encryption key is missing. Default: it starts, and reading their resource is an error.
+    #[must_use]
+    pub fn require_decryptable(mut self) -> Self {
+        self.requires_keys = true;
+        self
+    }
+
     /// Lets `FlowSchema`s and `PriorityLevelConfiguration`s decide who is answered when there are too many requests, and makes those that
     /// every cluster has. [`Config::max_requests_inflight`] and [`Config::max_mutating_requests_inflight`] together are the places that are
     /// shared then. Default: each of the two is a limit, and whoever comes later is refused.
@@ -266,7 +276,7 @@ impl Builder {
     /// `kubernetes` service. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// When settings do not make sense or the store does not answer.
+    /// When settings do not make sense or the store does not answer; before any write, when it holds another server's data.
     pub fn build(self) -> BoxFuture<'static, Result<ApiServer>> {
         // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
         Box::pin(self.start())
@@ -284,6 +294,8 @@ impl Builder {
     async fn start(self) -> Result<ApiServer> {
         self.config.validate()?;
         self.admission.config.validate()?;
+        let (encryption, requires_keys) = (self.encryption.as_ref(), self.requires_keys);
+        Survey { kinds: &self.kinds, encryption, requires_keys }.check(&*self.store).await?;
         let clock = self.config.clock;
         let reloads = self.reloads();
         let (plain, calls) = MeasuredStore::over(self.store);

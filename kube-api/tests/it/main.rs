@@ -18,6 +18,7 @@ mod definitions;
 mod encryption;
 mod endpoints;
 mod evictions;
+mod foreign;
 mod formats;
 mod front_proxy;
 mod hooks;
