@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use super::{Registry, Stored, Subject, keys, stored_bytes};
-use crate::admission::quota::{Change, charge, count, is_counted, uncounted};
+use crate::admission::quota::{Change, charge, constraints, count, is_counted, uncounted};
 use crate::admission::stays;
 use crate::error::{Error, Result, Target};
 use crate::kinds::Kind;
@@ -171,7 +171,7 @@ impl Registry {
         key: &Bytes,
     ) -> Result<Vec<(KeyValue, Bytes)>> {
         let stored = self.store.list(keys::prefix(kind, &subject.namespace)).await?;
-        let mut charged = Vec::new();
+        let (mut charged, mut exceeded) = (Vec::new(), None);
         // A quota does not count itself while it is written.
         for found in stored.kvs.into_iter().filter(|found| found.key != *key) {
             let Ok(mut quota) = Stored::from(found.clone()).value(kind) else { continue };
@@ -187,12 +187,14 @@ impl Registry {
             match charge(&quota, change) {
                 Ok(Some(after)) => charged.push((found, stored_bytes(kind, &after, "")?)),
                 Ok(None) => {}
-                // What a node tells of a pod is true whether there is room or not.
-                Err(_) if subject.subresource == "status" && change.kind == ("", "pods") => {}
+                // A status is true whether there is room or not.
+                Err(_) if subject.subresource == "status" => {}
+                // As upstream, what any quota demands of a pod is told before what one has no room for.
+                Err(why) if constraints(&quota, change).is_ok() => _ = exceeded.get_or_insert(why),
                 Err(why) => return Err(Error::forbidden(subject.target(), why)),
             }
         }
-        Ok(charged)
+        exceeded.map_or(Ok(charged), |why| Err(Error::forbidden(subject.target(), why)))
     }
 
     async fn swap(

@@ -68,6 +68,7 @@ pub(crate) fn count<'o>(
 /// # Errors
 /// Why the change must not happen.
 pub(crate) fn charge(quota: &Value, change: &Change<'_>) -> Result<Option<Value>, String> {
+    constraints(quota, change)?;
     let Change { kind, now, .. } = *change;
     let of = |pointer: &str| amounts(quota.at(pointer).unwrap_or(&Value::Null));
     let (hard, used) = (of("/status/hard"), of("/status/used"));
@@ -83,11 +84,6 @@ pub(crate) fn charge(quota: &Value, change: &Change<'_>) -> Result<Option<Value>
         return Ok(None);
     }
     let name = meta(quota, "name");
-    if let Some(new) = change.new.filter(|_| kind == ("", "pods") && names.iter().any(|name| more(name) > 0))
-    {
-        undeclared(new, &names)
-            .map_or(Ok(()), |why| Err(format!("failed quota: {name}: must specify {why}")))?;
-    }
     let mut sums = used.clone();
     let mut exceeded = Vec::new();
     for name in names {
@@ -121,11 +117,38 @@ pub(crate) fn charge(quota: &Value, change: &Change<'_>) -> Result<Option<Value>
     Ok(Some(quota))
 }
 
-/// Whoever limits processors or memory demands that every container says what it wants; which do not.
+/// Refuses a pod that a quota on CPU or memory could not count, when it is created, resized or changes its scope.
+///
+/// # Errors
+/// Which containers have to specify what.
+pub(crate) fn constraints(quota: &Value, change: &Change<'_>) -> Result<(), String> {
+    let is_judged = |new: &&Value| {
+        change.kind == ("", "pods")
+            && change.old.is_none_or(|old| is_admitted_again(old, new))
+            && covers(quota, change.kind, new)
+    };
+    let Some(pod) = change.new.filter(is_judged) else { return Ok(()) };
+    let hard = quota.at("/status/hard").and_then(Value::as_object);
+    let names: Vec<&String> = hard.into_iter().flat_map(Map::keys).collect();
+    let refusal = |why| Err(format!("failed quota: {}: must specify {why}", meta(quota, "name")));
+    undeclared(pod, &names).map_or(Ok(()), refusal)
+}
+
+/// Other updates pass, so that a pod that is older than the quota can still be labelled and deleted.
+fn is_admitted_again(old: &Value, new: &Value) -> bool {
+    let terminates = |pod: &Value| pod["spec"]["activeDeadlineSeconds"].is_i64();
+    let resources = |pod| containers(pod).map(|container| &container["resources"]);
+    terminates(old) != terminates(new) || resources(old).ne(resources(new))
+}
+
+fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
+    ["containers", "initContainers"].into_iter().filter_map(|list| pod["spec"][list].as_array()).flatten()
+}
+
+/// Which containers do not specify a CPU or memory request or limit that a quota limits.
 fn undeclared(pod: &Value, names: &[&String]) -> Option<String> {
     const DEMANDED: [&str; 6] =
         ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
-    let list = |key: &str| pod.at(&format!("/spec/{key}")).and_then(Value::as_array).into_iter().flatten();
     let whole = pod.at("/spec/resources").and_then(Value::as_object);
     if whole
         .is_some_and(|lists| lists.values().any(|list| list.as_object().is_some_and(|list| !list.is_empty())))
@@ -133,7 +156,7 @@ fn undeclared(pod: &Value, names: &[&String]) -> Option<String> {
         return None;
     }
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for container in list("containers").chain(list("initContainers")) {
+    for container in containers(pod) {
         for name in names.iter().map(|name| name.as_str()).filter(|name| DEMANDED.contains(name)) {
             let (field, resource) = name.split_once('.').unwrap_or(("requests", name));
             if container["resources"][field].get(resource).is_none() {

@@ -10,5 +10,5 @@ mod usage;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use charge::{Change, charge, count, uncounted};
+pub(crate) use charge::{Change, charge, constraints, count, uncounted};
 pub(crate) use usage::is_counted;

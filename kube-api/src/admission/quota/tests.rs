@@ -125,3 +125,28 @@ fn every_kind_has_a_name_to_be_counted_by() {
             && uncounted(&quota(json!({"hard": {"pods": "1"}}), Value::Null), ("", "secrets")).is_empty()
     );
 }
+
+#[test]
+fn a_quota_on_cpu_or_memory_refuses_pods_that_specify_none() {
+    let of = |spec: Value| quota(spec, json!({"requests.cpu": "0", "limits.memory": "0"}));
+    let hard = json!({"requests.cpu": "1", "limits.memory": "1Gi"});
+    let silent = json!({"spec": {"containers": [{"name": "b"}], "initContainers": [{"name": "a"}]}});
+    let edited = |field: &str, value: Value| {
+        let mut pod = silent.clone();
+        pod["spec"][field] = value;
+        pod
+    };
+    let quota = of(json!({"hard": hard}));
+    let refusal = "failed quota: q: must specify limits.memory for: a,b; requests.cpu for: a,b";
+    assert_eq!(after(&quota, &change(POD, None, Some(&silent))).unwrap_err(), refusal);
+    let terminating = edited("activeDeadlineSeconds", 5.into());
+    assert_eq!(after(&quota, &change(POD, Some(&silent), Some(&terminating))).unwrap_err(), refusal);
+    let tolerant = edited("tolerations", json!([{"operator": "Exists"}]));
+    assert!(after(&quota, &change(POD, Some(&silent), Some(&tolerant))).is_ok(), "older than the quota");
+    assert!(after(&quota, &change(POD, Some(&silent), None)).is_ok());
+    let whole = edited("resources", json!({"requests": {"cpu": "1"}}));
+    assert!(after(&quota, &change(POD, None, Some(&whole))).is_ok(), "pod-level resources");
+    let scoped = of(json!({"hard": hard, "scopes": ["Terminating"]}));
+    assert!(after(&scoped, &change(POD, None, Some(&silent))).is_ok());
+    assert!(after(&scoped, &change(POD, None, Some(&terminating))).is_err());
+}
