@@ -1,32 +1,40 @@
-//! Wall-clock time that follows tokio's clock, so that pausing tokio's time pauses it too.
+//! Wall-clock time: the system's in production, simulated where tokio's time is paused.
+
+mod step;
 
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use tokio::time::Instant;
 
+use step::Reading;
+
 /// A wall clock. Cheap to clone.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     start: Timestamp,
     anchor: Instant,
+    /// Set if it follows the system clock.
+    system: Option<Reading>,
 }
 
 impl Clock {
-    /// A clock that shows `now` at this moment.
+    /// A clock that shows `now` at this moment, and moves with tokio's clock.
     pub fn starting_at(now: Timestamp) -> Self {
-        Self { start: now, anchor: Instant::now() }
+        Self { start: now, anchor: Instant::now(), system: None }
     }
 
-    /// A clock set by the system's.
+    /// The system clock, also after it was set. While tokio's time is paused it moves with that alone.
     pub fn system() -> Self {
-        Self::starting_at(Timestamp::now())
+        let reading = Reading::now();
+        Self { system: Some(reading), ..Self::starting_at(reading.wall) }
     }
 
     /// What it shows.
     pub fn now(&self) -> Timestamp {
         let passed = SignedDuration::try_from(self.anchor.elapsed()).unwrap_or(SignedDuration::MAX);
-        self.start.checked_add(passed).unwrap_or(Timestamp::MAX)
+        let step = self.system.map(|first| Reading::now().step_since(first)).unwrap_or_default();
+        self.start.checked_add(passed.saturating_add(step)).unwrap_or(Timestamp::MAX)
     }
 
     /// Now and a bit more, in whole seconds as objects carry it.

@@ -74,7 +74,7 @@ pub struct Config {
     pub legacy_token_period: Duration,
     /// How many keys may wait in one controller's queue. Where there are more, everything is looked at again. Default: 100000.
     pub queue_capacity: usize,
-    /// The wall clock. Default: the machine's time at the moment of the call, moving with tokio's clock.
+    /// The wall clock. Default: [`Clock::system`].
     pub clock: Clock,
     /// What decides jitter, for a run to be repeatable. Default: 0.
     pub seed: u64,

@@ -222,7 +222,9 @@ impl Starter {
         let (wiring, shutdown) = (Wiring::new(informers.clone(), queue.clone()), self.shutdown.clone());
         controller.wire(&wiring);
         let refilling = wiring.refill();
-        self.tasks.spawn(async move { shutdown.run_until_cancelled(refilling).await });
+        let timers = queue.clone();
+        let upkeep = async move { tokio::join!(refilling, timers.follow(clock)).0 };
+        self.tasks.spawn(async move { shutdown.run_until_cancelled(upkeep).await });
         let (recorder, writer) = Recorder::new(client, clock);
         self.tasks.spawn(writer.run(self.shutdown.clone()));
         let executor = Executor::new(informers.clone(), recorder, name);

@@ -5,12 +5,12 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use kube_ctrl_informer::Clock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use tokio::time::Instant;
 
 use crate::Applied;
 use crate::compile::{Count, Unserved};
@@ -32,7 +32,7 @@ pub struct Metrics(Arc<Families>);
 #[derive(Debug)]
 struct Families {
     /// The wall clock at a moment of tokio's, so that paused time pauses this too.
-    started: (Timestamp, Instant),
+    started: (Timestamp, Clock),
     sync: Family<OfFamily, Histogram>,
     full_sync: Family<OfFamily, Histogram>,
     partial_sync: Family<OfFamily, Histogram>,
@@ -60,7 +60,7 @@ fn to_five_minutes() -> Histogram {
 impl Default for Families {
     fn default() -> Self {
         Self {
-            started: (Timestamp::now(), Instant::now()),
+            started: (Timestamp::now(), Clock::system()),
             sync: Family::new_with_constructor(from_a_millisecond),
             full_sync: Family::new_with_constructor(from_a_millisecond),
             partial_sync: Family::new_with_constructor(from_a_millisecond),
@@ -117,9 +117,7 @@ impl Metrics {
     }
 
     fn now(&self) -> Timestamp {
-        let (wall, at) = self.0.started;
-        let passed = jiff::SignedDuration::try_from(at.elapsed()).unwrap_or_default();
-        wall.saturating_add(passed).unwrap_or(Timestamp::MAX)
+        self.0.started.1.now()
     }
 
     pub(crate) fn service_changed(&self) {
@@ -141,7 +139,8 @@ impl Metrics {
 
     /// Whether something that happened then can be timed: what is older than the proxy waited for other reasons.
     pub(crate) fn times(&self, trigger: Timestamp) -> bool {
-        trigger >= self.0.started.0
+        let (started, clock) = self.0.started;
+        trigger >= clock.wall(started)
     }
 
     pub(crate) fn synced(

@@ -167,14 +167,14 @@ impl AttachDetachController {
 
     /// What is attached, with the time since when nobody wants it.
     fn present(&self, node: &str, wanted: &BTreeMap<String, Wanted>, memory: &mut Memory) -> Vec<Present> {
-        let (now, before) = (self.clock.now(), std::mem::take(&mut memory.unwanted));
+        let (now, before) = (self.clock.steady(), std::mem::take(&mut memory.unwanted));
         let present = self.attachments.by_index(ON_NODE, node).into_iter().map(|attachment| {
             let name = attachment.metadata.name.clone().unwrap_or_default();
             let volume = attachment.spec.source.persistent_volume_name.as_ref();
             let volume = volume.and_then(|volume| self.volumes.get(&Key::cluster(volume)));
             let unwanted = (!wanted.contains_key(&name)).then(|| before.get(&name).copied().unwrap_or(now));
             memory.unwanted.extend(unwanted.map(|since| (name, since)));
-            Present { attachment, volume, unwanted }
+            Present { attachment, volume, unwanted: unwanted.map(|since| self.clock.wall(since)) }
         });
         present.collect()
     }

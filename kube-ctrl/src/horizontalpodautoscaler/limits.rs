@@ -13,9 +13,17 @@ pub(super) struct Memory {
     asked: Vec<(Timestamp, i32)>,
     /// By how many replicas the target has grown or shrunk.
     changes: Vec<(Timestamp, i32)>,
+    /// The step of the clock that these times are of.
+    step: SignedDuration,
 }
 
 impl Memory {
+    /// Keeps stabilization windows as long as they were when the clock is set. Changes are known by the time in the status, and stay.
+    pub(super) fn follow(&mut self, step: SignedDuration) {
+        let by = step - std::mem::replace(&mut self.step, step);
+        self.asked.iter_mut().for_each(|(at, _)| *at = at.saturating_add(by).unwrap_or(*at));
+    }
+
     /// Forgets what is long past. The first thing remembered is the size that there was.
     pub(super) fn begin(&mut self, now: Timestamp, replicas: i32) {
         let recent = |at: &Timestamp| now.duration_since(*at) <= LONGEST;
@@ -48,7 +56,7 @@ impl Memory {
     /// The size at the beginning of a period.
     fn before(&self, seconds: i32, current: i32, now: Timestamp) -> i32 {
         let period = SignedDuration::from_secs(seconds.into());
-        let changes = self.changes.iter().filter(|(at, _)| now.duration_since(*at) < period);
+        let changes = self.changes.iter().filter(|(at, _)| now.duration_since(*at).abs() < period);
         current - changes.map(|(_, change)| change).sum::<i32>()
     }
 }

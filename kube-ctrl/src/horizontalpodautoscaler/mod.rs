@@ -182,6 +182,7 @@ impl HorizontalPodAutoscalerController {
     ) -> Memory {
         let (now, mut known) = (self.clock.now(), self.known.lock());
         let memory = &mut known.entry(key.clone()).or_default().memory;
+        memory.follow(self.clock.step());
         memory.begin(now, target.wanted);
         if let Some(status) = &scaler.status
             && let Some(at) = &status.last_scale_time

@@ -24,6 +24,13 @@ pub(super) struct Probe {
     pub(super) at: Timestamp,
 }
 
+impl Probe {
+    /// The same on a clock that is ahead by `step`.
+    pub(super) fn shifted(&self, step: SignedDuration) -> Self {
+        Self { at: self.at.saturating_add(step).unwrap_or(self.at), ..self.clone() }
+    }
+}
+
 /// The condition of a type.
 pub(super) fn condition<'a>(node: &'a Node, type_: &str) -> Option<&'a NodeCondition> {
     node.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == type_)

@@ -37,6 +37,7 @@ pub struct NodeLifecycleController {
     clock: Clock,
     grace: health::Grace,
     period: Duration,
+    /// In [steady](Clock::steady) time: a step of the clock is no silence.
     memory: Mutex<HashMap<String, health::Probe>>,
     pace: Mutex<Pace>,
 }
@@ -78,7 +79,7 @@ impl NodeLifecycleController {
     }
 
     /// The node's probe, and whether this is the first one.
-    fn probe(&self, node: &Node, name: &str, now: Timestamp) -> (health::Probe, bool) {
+    fn probe(&self, node: &Node, name: &str) -> (health::Probe, bool) {
         let key = Key::new(LEASES, name);
         // A lease that makes no sense elsewhere still tells when it was renewed.
         let odd = self.leases.unreadable().into_iter().find(|lease| lease.key() == key);
@@ -87,8 +88,11 @@ impl NodeLifecycleController {
             None => self.leases.get(&key).and_then(|lease| lease.spec.as_ref()?.renew_time.clone()),
         };
         let mut memory = self.memory.lock();
-        let probe = health::probe(memory.get(name), node, renewed, now);
-        let first = memory.insert(name.to_owned(), probe.clone()).is_none();
+        let step = self.clock.step();
+        let known = memory.get(name).map(|known| known.shifted(step));
+        let now = self.clock.steady().saturating_add(step).unwrap_or(Timestamp::MAX);
+        let probe = health::probe(known.as_ref(), node, renewed, now);
+        let first = memory.insert(name.to_owned(), probe.shifted(-step)).is_none();
         (probe, first)
     }
 }
@@ -117,12 +121,11 @@ impl Reconcile for NodeLifecycleController {
             self.memory.lock().remove(&key.name);
             return Ok(None);
         };
-        let now = self.clock.now();
-        let (probe, first) = self.probe(&node, &key.name, now);
+        let (probe, first) = self.probe(&node, &key.name);
         // A node that is well shows by itself that not all are down, and has no pods to be marked.
         let is_well = health::is_ready(&node) && pace::counts(&node);
         let all = if is_well { vec![node.clone()] } else { self.nodes.list() };
-        let eviction = self.pace.lock().allow(&node, &all, now);
+        let eviction = self.pace.lock().allow(&node, &all, self.clock.steady());
         let pods = if is_well { Vec::new() } else { self.pods.by_index(BY_NODE, &key.name) };
         Ok(Some(View { node, probe, grace: self.grace, pods, eviction, first }))
     }

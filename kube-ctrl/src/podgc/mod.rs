@@ -56,7 +56,7 @@ impl PodGcController {
 
     /// The nodes of pods that have been missing for the whole quarantine.
     fn suspects(&self, pods: &[Arc<Pod>]) -> Vec<String> {
-        let now = self.clock.now();
+        let now = self.clock.steady();
         let bound: BTreeSet<&str> =
             pods.iter().map(|pod| pods::node(pod)).filter(|node| !node.is_empty()).collect();
         let odd: BTreeSet<Key> = self.nodes.unreadable().iter().map(|node| node.key()).collect();

@@ -2,7 +2,8 @@
 //!
 //! A controller is a type that implements [`Reconcile`]. [`ControllerManager::with`](crate::ControllerManager::with) runs one beside those of
 //! this crate, or alone where [`Config::controllers`](crate::Config::controllers) is empty. A program that wants neither puts the parts together
-//! itself: [`Informers`] and a [`Queue`] into a [`Wiring`], whose [`refill`](Wiring::refill) runs beside a [`Worker`] over an [`Executor`].
+//! itself: [`Informers`] and a [`Queue`] into a [`Wiring`], whose [`refill`](Wiring::refill) runs beside a [`Worker`] over an [`Executor`],
+//! as does [`Queue::follow`].
 //!
 //! | module | what it is |
 //! |---|---|

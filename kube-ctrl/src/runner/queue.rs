@@ -2,6 +2,7 @@
 
 use super::Key;
 use super::load::Load;
+use crate::Clock;
 use crate::metrics::Counted;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -95,6 +96,21 @@ impl Queue {
             delay
         };
         self.add_after(key, delay);
+    }
+
+    /// Makes every delayed key due whenever `clock` is set, since most delays end at a wall time. Does not return.
+    pub async fn follow(&self, clock: Clock) {
+        let mut known = clock.step();
+        loop {
+            clock.stepped_since(known).await;
+            known = clock.step();
+            let mut state = self.state.lock();
+            let last = state.delayed.last().map_or_else(Instant::now, |(at, _)| *at);
+            while let Some(key) = state.due(last) {
+                self.push(&mut state, key);
+            }
+            self.wake.notify_one();
+        }
     }
 
     /// Resets the back-off of a key.

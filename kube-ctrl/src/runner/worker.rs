@@ -74,9 +74,13 @@ impl<R: Reconcile> Worker<R> {
 
     /// Works on a key once; `busy` grows by the time for which looking and deciding have kept the thread.
     async fn reconcile(&self, key: &Key, busy: &mut Duration) -> Result<Option<Duration>> {
-        let began = Instant::now();
+        let (began, step) = (Instant::now(), self.clock.step());
         let Some(view) = timed(self.controller.observe(key), busy).await? else { return Ok(None) };
         let plan = timed(async { self.controller.plan(&view, self.clock.now()) }, busy).await;
+        if self.clock.has_stepped_since(step) {
+            // The view's times and the plan's are of two different clocks.
+            return Ok(Some(Duration::ZERO));
+        }
         let steps = Steps::of(&plan.actions);
         let outcome = self.executor.run(plan.actions).await;
         let report = timed(async { self.controller.report(&view, &outcome, self.clock.now()) }, busy).await;

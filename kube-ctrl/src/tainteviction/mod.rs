@@ -23,7 +23,7 @@ pub struct TaintEvictionController {
     nodes: Informer<Node>,
     pods: Informer<Pod>,
     clock: Clock,
-    /// Since when a pod has been running out of toleration: taints set by hand carry no time.
+    /// Since when a pod has been running out of toleration, in [steady](Clock::steady) time: taints set by hand carry no time.
     since: Arc<Mutex<HashMap<Key, (String, Timestamp)>>>,
 }
 
@@ -49,7 +49,7 @@ impl TaintEvictionController {
         match since.get(key) {
             Some((known, at)) if *known == uid => *at,
             _ => {
-                let now = self.clock.now();
+                let now = self.clock.steady();
                 since.insert(key.clone(), (uid, now));
                 now
             }
@@ -99,7 +99,7 @@ impl Reconcile for TaintEvictionController {
         let node = pod.as_ref().and_then(|pod| self.nodes.get(&Key::cluster(pods::node(pod))));
         let taints = node.map(|node| evicting(&node)).unwrap_or_default();
         match pod.filter(|_| !taints.is_empty()) {
-            Some(pod) => Ok(Some(View { since: self.since(key, &pod), pod, taints })),
+            Some(pod) => Ok(Some(View { since: self.clock.wall(self.since(key, &pod)), pod, taints })),
             None => {
                 self.since.lock().remove(key);
                 Ok(None)

@@ -141,7 +141,7 @@ impl Cluster {
         (Self::with_client(fake.client(), None, clock, &["*"]).await, fake)
     }
 
-    async fn with_client(
+    pub(crate) async fn with_client(
         client: kube::Client,
         accounts: Option<Accounts>,
         clock: Clock,

@@ -1,9 +1,12 @@
 //! Nodes that fail, over the fake API.
 
 use super::cluster::{Cluster, Server, on_both};
+use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
+use kube_ctrl::Clock;
 use serde_json::{Value, json};
+use std::cell::Cell;
 use std::time::Duration;
 
 on_both!(
@@ -134,4 +137,28 @@ async fn pods_whose_node_is_gone_are_deleted_after_the_quarantine(server: Server
     cluster
         .until("so is the other", || async { cluster.api::<Pod>().get_opt("kept").await.unwrap().is_none() })
         .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_of_the_clock_neither_silences_a_node_nor_ends_a_toleration() {
+    thread_local!(static HOURS: Cell<i64> = const { Cell::new(0) });
+    let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
+    let clock = clock.with_steps(|| SignedDuration::from_hours(HOURS.get()));
+    let controllers = ["node-lifecycle-controller", "taint-eviction-controller"];
+    let cluster = Cluster::with_client(Server::Fake.admin(clock).await, None, clock, &controllers).await;
+    cluster.create_node("alive").await;
+    cluster.create_node("dead").await;
+    cluster.keep_alive("alive");
+    run(&cluster, "lost", "dead", 300).await;
+    let is_evicted =
+        async || cluster.api::<Pod>().get("lost").await.unwrap().metadata.deletion_timestamp.is_some();
+    for hours in [3, -3, 24, 48, -24] {
+        tokio::time::sleep(Duration::from_secs(61)).await;
+        HOURS.set(hours);
+    }
+    assert!(!is_evicted().await);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(is_evicted().await);
+    let events = cluster.events().await;
+    assert!(!events.iter().any(|event| event.contains("alive") && event.contains("NotReady")), "{events:?}");
 }
