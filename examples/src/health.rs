@@ -11,8 +11,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use kube_api::pki::{Identity, Pki};
-use kube_api::serve::{ServeConfig, TlsLimits, serve};
-use prometheus_client::encoding::text::encode;
+use kube_api::serve::{METRICS_CONTENT_TYPE, ServeConfig, TlsLimits, metrics_text, serve};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -84,7 +83,6 @@ type Answer = (StatusCode, &'static str, String);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
-const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 impl Health {
     /// Answers until `shutdown`.
@@ -157,17 +155,9 @@ impl Health {
             return (status, TEXT, text);
         }
         match (path, &self.config) {
-            ("/metrics", _) => self.encode(),
+            ("/metrics", _) => (StatusCode::OK, METRICS_CONTENT_TYPE, metrics_text(&self.metrics)),
             ("/configz", Some(config)) => (StatusCode::OK, JSON, config.to_string()),
             _ => (StatusCode::NOT_FOUND, TEXT, "404 page not found\n".to_owned()),
-        }
-    }
-
-    fn encode(&self) -> Answer {
-        let mut text = String::new();
-        match encode(&mut text, &self.metrics) {
-            Ok(()) => (StatusCode::OK, OPEN_METRICS, text),
-            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string()),
         }
     }
 }

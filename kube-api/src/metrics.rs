@@ -13,13 +13,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::{HeaderValue, Method, Response};
-use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 
 use crate::body::Body;
 use crate::kinds::Kinds;
 use crate::outbound;
 use crate::request::{RequestInfo, Verb};
+use crate::serve::{METRICS_CONTENT_TYPE, metrics_text};
 use requests::Requests;
 
 pub(crate) use family::{Family, Plain};
@@ -132,12 +132,10 @@ impl Metrics {
     }
 
     pub(crate) fn response(&self) -> Response<Body> {
-        let mut out = String::new();
-        // Writing to a String does not fail.
-        let _ = encode(&mut out, &self.registry);
-        let mut response = Response::new(Body::from(out));
-        let openmetrics = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-        response.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static(openmetrics));
+        let mut response = Response::new(Body::from(metrics_text(&self.registry)));
+        response
+            .headers_mut()
+            .insert(http::header::CONTENT_TYPE, HeaderValue::from_static(METRICS_CONTENT_TYPE));
         response
     }
 }
@@ -183,9 +181,7 @@ mod tests {
     }
 
     fn page(metrics: &Metrics) -> String {
-        let mut text = String::new();
-        encode(&mut text, &metrics.registry).unwrap();
-        text
+        metrics_text(&metrics.registry)
     }
 
     #[test]
@@ -213,6 +209,7 @@ mod tests {
         for line in [
             format!("apiserver_request_total{},code=\"200\"}} 1", of("LIST", "")),
             format!("apiserver_request_terminations_total{},code=\"429\"}} 1", of("CREATE", "All")),
+            format!("apiserver_request_terminations_total{},code=\"429\"}} 0", of("LIST", "")),
             format!("apiserver_request_duration_seconds_sum{}}} 0.3", of("LIST", "")),
             format!("apiserver_request_sli_duration_seconds_sum{}}} 0.1", of("LIST", "")),
             format!("apiserver_response_sizes_sum{}}} 2000", of("LIST", "")),

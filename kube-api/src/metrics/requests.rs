@@ -50,7 +50,8 @@ impl Seen {
     fn new() -> Self {
         Self {
             codes: Mutex::default(),
-            ended: Mutex::default(),
+            // From zero, so that dashboards have the series and `rate` sees the first one.
+            ended: Mutex::new(BTreeMap::from([(StatusCode::TOO_MANY_REQUESTS.as_u16(), 0)])),
             durations: Spread::new(SECONDS, MICRO),
             own: Spread::new(OBJECTIVES, MICRO),
             sizes: Spread::new(ANSWERS, WHOLE),

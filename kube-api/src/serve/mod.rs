@@ -11,6 +11,7 @@
 mod certificate;
 mod config;
 mod connection;
+mod exposition;
 mod files;
 mod flight;
 mod front_proxy;
@@ -40,6 +41,7 @@ use tower::{Service, ServiceExt};
 pub use certificate::ClientCertificate;
 pub(crate) use certificate::{Credential, FrontProxy};
 pub use config::ServeConfig;
+pub use exposition::{METRICS_CONTENT_TYPE, metrics_text};
 pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;
 pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};

@@ -11,8 +11,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jiff::Timestamp;
+use kube_api::serve::{METRICS_CONTENT_TYPE, metrics_text};
 use kube_netproxy::{Mode, Settings, Status};
-use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -25,7 +25,6 @@ type Codes = Family<[(&'static str, &'static str); 1], Counter>;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
-const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Questions answered at a time, and the time to ask one in.
 const CONNECTIONS: usize = 128;
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -163,13 +162,7 @@ impl State {
             "/healthz" => (StatusCode::OK, TEXT, "ok".into()),
             "/proxyMode" => (StatusCode::OK, TEXT, self.mode.into()),
             "/configz" => (StatusCode::OK, JSON, self.config.clone()),
-            "/metrics" => {
-                let mut text = String::new();
-                match encode(&mut text, &self.registry) {
-                    Ok(()) => (StatusCode::OK, OPEN_METRICS, text),
-                    Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string()),
-                }
-            }
+            "/metrics" => (StatusCode::OK, METRICS_CONTENT_TYPE, metrics_text(&self.registry)),
             _ => missing(),
         }
     }
