@@ -122,7 +122,7 @@ pub(super) fn joined(
         if let Upgrade::Tunnel(_) = upgrade {
             return tunnel::carry(client, agent).await;
         }
-        let copied = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(agent)).await;
+        let copied = super::relay::relay(TokioIo::new(client), TokioIo::new(agent)).await;
         if let Err(error) = copied {
             tracing::debug!(%error, "an upgraded connection broke");
         }

@@ -16,6 +16,7 @@ mod direct;
 mod forward;
 mod pass;
 mod reach;
+pub(crate) mod relay;
 mod tls;
 mod tunnel;
 mod unchecked;

@@ -19,6 +19,7 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 use crate::body::Body;
 use crate::error::{Error, Result};
+use crate::node::relay::linger;
 
 /// Subprotocols, and how each makes a message of a piece. The first is also that of a client who names none.
 type Protocols = &'static [(&'static str, fn(Bytes) -> Message)];
@@ -100,8 +101,8 @@ impl Socket {
 
 async fn carry(upgrade: OnUpgrade, messages: impl Stream<Item = Message> + Send) {
     let Ok(upgraded) = upgrade.await else { return };
-    let socket = WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, None).await;
-    let (mut sink, mut heard) = socket.split();
+    let mut socket = WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, None).await;
+    let (mut sink, mut heard) = (&mut socket).split();
     let mut messages = std::pin::pin!(messages);
     let tell = async {
         while let Some(message) = messages.next().await {
@@ -115,4 +116,6 @@ async fn carry(upgrade: OnUpgrade, messages: impl Stream<Item = Message> + Send)
         () = tell => {}
         () = async { while let Some(Ok(_)) = heard.next().await {} } => {}
     }
+    drop((sink, heard));
+    linger(socket.get_mut()).await;
 }

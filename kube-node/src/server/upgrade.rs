@@ -1,7 +1,8 @@
 //! Which connections may become something else than HTTP, and how they do.
 
+use std::time::Duration;
+
 use futures::SinkExt;
-use futures::stream::SplitSink;
 use http::header::{
     CONNECTION, CONTENT_LENGTH, HeaderName, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
     SEC_WEBSOCKET_VERSION, TRANSFER_ENCODING, UPGRADE,
@@ -11,6 +12,7 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use tokio::io::AsyncWriteExt;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
@@ -22,6 +24,9 @@ use crate::{Error, Result};
 
 /// The largest message a client may send, in bytes.
 const MAX_MESSAGE: usize = 1 << 20;
+
+/// How long a client may take to read the rest and hang up; a person may be paging through it.
+pub(super) const LINGER: Duration = Duration::from_secs(3600);
 
 /// The protocols of streams that a client of SPDY offers, and the one that was chosen.
 const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
@@ -129,10 +134,20 @@ pub(super) async fn socket(upgrade: OnUpgrade) -> Result<Socket, hyper::Error> {
 }
 
 /// Ends a session as it should end: clients take any other code, or none, for a broken one.
-pub(super) async fn close(mut sink: SplitSink<Socket, Message>) {
+///
+/// The connection stays until the client hangs up. A socket that is closed answers the next ping with a reset, which drops all that the
+/// client has not read yet.
+pub(super) async fn close(mut socket: Socket) {
     let normally = CloseFrame { code: CloseCode::Normal, reason: Utf8Bytes::default() };
-    let _ = sink.send(Message::Close(Some(normally))).await;
-    let _ = sink.close().await;
+    let _gone = tokio::time::timeout(LINGER, async {
+        // It fails where the client has closed first, and then the answer to that is flushed.
+        let _ = socket.send(Message::Close(Some(normally))).await;
+        let _ = socket.flush().await;
+        let connection = socket.get_mut();
+        connection.shutdown().await?;
+        tokio::io::copy(connection, &mut tokio::io::sink()).await
+    })
+    .await;
 }
 
 #[cfg(test)]

@@ -17,7 +17,12 @@ const GREETING: Duration = Duration::from_millis(100);
 /// What a client takes from its first answer until it has opened its streams: kubectl drops what comes for one before that.
 const OPENING: Duration = Duration::from_millis(5);
 
-pub(super) async fn serve(socket: Socket, process: Process) {
+pub(super) async fn serve(mut socket: Socket, process: Process) {
+    exchange(&mut socket, process).await;
+    upgrade::close(socket).await;
+}
+
+async fn exchange(socket: &mut Socket, process: Process) {
     let ((mut sink, stream), protocol, heard) = (socket.split(), process.protocol, &Notify::new());
     let said = stream.inspect(|_| heard.notify_one()).scan((), |(), message| ready(message.ok()));
     let write = |mut messages: mpsc::Receiver<Bytes>| async move {
@@ -30,7 +35,6 @@ pub(super) async fn serve(socket: Socket, process: Process) {
                 return;
             }
         }
-        upgrade::close(sink).await;
     };
     process.carry(said.map(|message| Input::parse(protocol, message.into_data())), write).await;
 }

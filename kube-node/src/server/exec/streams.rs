@@ -12,11 +12,10 @@ use tokio::time::timeout;
 use super::process::Process;
 use crate::seam::ExecRequest;
 use crate::server::channel::{self, Input, RESIZE, STATUS, STDERR, STDIN, STDOUT};
+use crate::server::upgrade::LINGER;
 
 /// How long a client may take to open its streams.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How long it may take to read the rest and hang up; a person may be paging through it.
-const LINGER: Duration = Duration::from_secs(3600);
 
 /// Channels by the types of their streams.
 pub(super) type Expected = BTreeMap<&'static str, u8>;

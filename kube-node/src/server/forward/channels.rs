@@ -36,7 +36,12 @@ pub(super) fn ports(parameters: &[(String, String)]) -> Result<Vec<u16>> {
 }
 
 /// Serves the ports until each has ended or the client has gone.
-pub(super) async fn serve(socket: Socket, target: Target, ports: Vec<u16>) {
+pub(super) async fn serve(mut socket: Socket, target: Target, ports: Vec<u16>) {
+    forward(&mut socket, target, ports).await;
+    upgrade::close(socket).await;
+}
+
+async fn forward(socket: &mut Socket, target: Target, ports: Vec<u16>) {
     let (mut sink, mut stream) = socket.split();
     let (to, mut messages) = mpsc::channel::<Bytes>(QUEUE);
     let mut inputs = Vec::new();
@@ -53,7 +58,6 @@ pub(super) async fn serve(socket: Socket, target: Target, ports: Vec<u16>) {
                 return;
             }
         }
-        upgrade::close(sink).await;
     };
     let listen = async {
         while let Some(Ok(message)) = stream.next().await {
