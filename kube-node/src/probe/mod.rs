@@ -2,11 +2,13 @@
 
 mod action;
 mod counter;
+mod get;
 mod grpc;
 mod task;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod url;
 
 pub(crate) use action::Target;
 pub(crate) use counter::Counter;

@@ -116,9 +116,19 @@ impl Prober {
             if std::mem::take(&mut may_be_early) && result.is_err() {
                 ticks.reset_after(Duration::from_secs(1));
             }
-            if let Err(error) = &result {
-                let message = format!("{} probe failed: {error}", kind.as_str());
-                self.events.send(self.about.clone(), Level::Warning, "Unhealthy", message);
+            let event = match &result {
+                Ok(warning) => {
+                    warning.as_ref().map(|warning| ("ProbeWarning", format!("warning: {warning}")))
+                }
+                Err(error) => Some(("Unhealthy", format!("failed: {error}"))),
+            };
+            if let Some((reason, what)) = event {
+                self.events.send(
+                    self.about.clone(),
+                    Level::Warning,
+                    reason,
+                    format!("{} probe {what}", kind.as_str()),
+                );
             }
             let Some(success) = counter.record(result.is_ok()) else { continue };
             let verdict = Verdict { id: self.target.id.clone(), kind, success };
