@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 use std::fmt;
 
+use crate::budget::Exceeded;
+use crate::decode::DecodeError;
 use crate::field::FieldError;
 
 /// Result of a request.
@@ -126,6 +128,9 @@ pub enum Error {
     /// The body is larger than the limit, in bytes.
     #[error("Request entity too large: limit is {0}")]
     TooLarge(usize),
+    /// The body is within the limit, but what it becomes when it is decoded and defaulted is not.
+    #[error("Request entity too large: {}", Exceeded)]
+    TooComplex,
     /// The body's content type is not understood.
     #[error("{0}")]
     UnsupportedMediaType(String),
@@ -210,6 +215,14 @@ impl Error {
         Self::BadRequest(message.to_string())
     }
 
+    /// A body that cannot be decoded, with what stands before the decoder's words.
+    pub(crate) fn undecodable(prefix: &str, error: &DecodeError) -> Self {
+        match error {
+            DecodeError::TooLarge => Self::TooComplex,
+            error => Self::BadRequest(format!("{prefix}{error}")),
+        }
+    }
+
     pub(crate) fn internal(message: impl fmt::Display) -> Self {
         Self::Internal(message.to_string())
     }
@@ -222,6 +235,12 @@ impl Error {
         let detail =
             "the object has been modified; please apply your changes to the latest version and try again";
         Self::Conflict { target, detail: detail.to_owned() }
+    }
+}
+
+impl From<Exceeded> for Error {
+    fn from(_: Exceeded) -> Self {
+        Self::TooComplex
     }
 }
 

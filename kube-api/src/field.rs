@@ -78,7 +78,7 @@ pub struct FieldError {
 
 impl FieldError {
     fn new(kind: FieldErrorKind, path: impl Into<String>, value: Option<Value>, detail: String) -> Self {
-        Self { kind, path: path.into(), value, detail }
+        crate::budget::errors::charged(Self { kind, path: path.into(), value, detail })
     }
 
     /// A value that must be given is missing.

@@ -133,6 +133,7 @@ pub mod audit;
 pub mod auth;
 mod body;
 mod bootstrap;
+mod budget;
 mod cache;
 mod catalog;
 mod clock;

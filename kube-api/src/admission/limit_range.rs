@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::totals::{Amounts, amounts, is_shared, of_containers};
 use super::{Admission, Lookup, Operation, Review};
+use crate::budget::{self, Cost};
 use crate::error::{Error, Result};
 use crate::object::text;
 use crate::pointer::Reach;
@@ -39,9 +40,8 @@ impl Admission for LimitRanger {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         if review.kind.plural == "pods" && !leaves(old) {
-            for range in lookup.list("", "limitranges", review.namespace).await? {
-                fill(object, &range);
-            }
+            let ranges = lookup.list("", "limitranges", review.namespace).await?;
+            budget::growing(|| ranges.iter().for_each(|range| fill(object, range)))?;
         }
         Ok(())
     }
@@ -130,7 +130,9 @@ fn map_at<'v>(object: &'v mut Value, path: [&str; 2]) -> Option<&'v mut Map<Stri
 
 /// Adds what is missing to a list of a container's resources; the names of what was.
 fn give(container: &mut Value, field: &str, defaults: &Map<String, Value>) -> Vec<String> {
-    if defaults.is_empty() {
+    let cost =
+        |(at, (name, amount)): (usize, (&String, &Value))| Cost::key(at, name.len()) + Cost::of(amount);
+    if defaults.is_empty() || !defaults.iter().enumerate().map(cost).all(budget::spend) {
         return Vec::new();
     }
     let Some(list) = map_at(container, ["resources", field]) else { return Vec::new() };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::matching::Write;
+use crate::budget;
 use crate::convert;
 use crate::error::{Error, Result};
 use crate::kinds::Kind;
@@ -43,14 +44,15 @@ impl Matched {
         if let (Some(other), None) = (&self.0, &part) {
             object = convert::between(other, own, object, write.lookup).await?;
         }
-        let checked = part.as_ref().unwrap_or(&own.schema).check(&mut object, &[], FieldValidation::Ignore);
+        let schema = part.as_ref().unwrap_or(&own.schema);
+        let checked = budget::growing(|| schema.check(&mut object, &[], FieldValidation::Ignore))?;
         checked.map_err(|error| Error::internal(error.for_kind(&own.kind, &own.version)))?;
         if write.review.subresource == "scale" {
             return Ok(scale::scaled(own, write.object.unwrap_or_default(), &object));
         }
         if part.is_none() {
             own.strategy.prune(&mut object);
-            own.default(&mut object);
+            budget::growing(|| own.default(&mut object))?;
         }
         Ok(object)
     }

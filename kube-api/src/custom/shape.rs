@@ -6,6 +6,8 @@ use serde_json::Value;
 
 use super::embedded;
 use super::node::Node;
+use crate::budget::errors::shortened;
+use crate::budget::{self, Cost};
 
 /// What every object has, whatever the schema says.
 pub(super) const META: [&str; 3] = ["apiVersion", "kind", "metadata"];
@@ -111,7 +113,7 @@ impl Pruning {
     fn note(&mut self, name: &str) {
         if self.unknown.len() < MAX_UNKNOWN {
             let dot = if self.path.is_empty() { "" } else { "." };
-            self.unknown.push(format!("{}{dot}{name}", self.path));
+            self.unknown.push(format!("{}{dot}{name}", shortened(&self.path)));
         }
     }
 }
@@ -136,38 +138,30 @@ fn nulls(schema: Option<&Node>, value: &mut Value) {
     }
 }
 
-/// Writes defaults where nothing is, or a `null` that is no value.
+/// Writes defaults where nothing is, or a `null` that is no value. Defaults within defaults multiply, also when a stored object is read
+/// after its CRD has changed, so this stops at a budget.
 pub(super) fn default(schema: &Node, value: &mut Value) {
-    let give = |schema: &Node, value: &mut Value| {
-        if value.is_null() && !schema.is_nullable {
-            *value = schema.default.clone().unwrap_or_default();
-        }
-    };
-    match value {
-        Value::Object(map) => {
+    budget::at_most(|| _ = fill(schema, value));
+}
+
+/// `None`: the budget is spent.
+fn fill(schema: &Node, value: &mut Value) -> Option<()> {
+    if let Some(default) = schema.default.as_ref().filter(|_| value.is_null() && !schema.is_nullable) {
+        *value = budget::spend(Cost::of(default)).then(|| default.clone())?;
+    }
+    match (value, schema.items.as_deref()) {
+        (Value::Object(map), _) => {
             for (name, schema) in &schema.properties {
-                if let Some(default) = &schema.default {
-                    give(schema, map.entry(name.as_str()).or_insert_with(|| default.clone()));
+                if let Some(default) = schema.default.as_ref().filter(|_| !map.contains_key(name)) {
+                    budget::spend(Cost::field(map, name, default)).then_some(())?;
+                    map.insert(name.clone(), default.clone());
                 }
             }
-            for (name, value) in map.iter_mut() {
-                if let Some(Some(known)) = schema.child(name) {
-                    if !schema.properties.contains_key(name) {
-                        give(known, value);
-                    }
-                    default(known, value);
-                }
-            }
+            let mut known = map.iter_mut().filter_map(|(name, value)| Some((schema.child(name)??, value)));
+            known.try_for_each(|(schema, value)| fill(schema, value))
         }
-        Value::Array(items) => {
-            if let Some(schema) = schema.items.as_deref() {
-                for item in items {
-                    give(schema, item);
-                    default(schema, item);
-                }
-            }
-        }
-        _ => {}
+        (Value::Array(items), Some(schema)) => items.iter_mut().try_for_each(|item| fill(schema, item)),
+        _ => Some(()),
     }
 }
 

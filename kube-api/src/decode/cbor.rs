@@ -6,6 +6,7 @@ use ciborium::Value as Cbor;
 use serde_json::{Map, Value};
 
 use super::{DecodeError, Decoded};
+use crate::budget::{Cost, spend};
 
 /// The deepest nesting.
 const MAX_DEPTH: usize = 128;
@@ -13,10 +14,32 @@ const MAX_DEPTH: usize = 128;
 const BASE64: u64 = 22;
 
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
+    if !heads(body).all(spend) {
+        return Err(DecodeError::TooLarge);
+    }
     let value: Cbor = ciborium::de::from_reader_with_recursion_limit(body, MAX_DEPTH)
         .map_err(|error| DecodeError::Cbor(format!("the CBOR body is malformed: {error}")))?;
     let value = json(value).map_err(|what| DecodeError::Cbor(format!("the CBOR body has {what}")))?;
     Ok(Decoded { value, duplicates: Vec::new() })
+}
+
+/// What each item will cost, by its head alone: the decoder has no budget. It ends where the body is malformed.
+fn heads(mut rest: &[u8]) -> impl Iterator<Item = Cost> {
+    std::iter::from_fn(move || {
+        let (head, after) = rest.split_first()?;
+        let (major, short) = (head >> 5, head & 31);
+        let (long, after) =
+            after.split_at_checked(if (24..28).contains(&short) { 1 << (short - 24) } else { 0 })?;
+        let long = long.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+        let length = if short < 24 { short.into() } else { usize::try_from(long).unwrap_or(usize::MAX) };
+        rest = if matches!(major, 2 | 3) { after.get(length..)? } else { after };
+        Some(match major {
+            2 | 3 => Cost::ITEM + Cost::string(length),
+            4 if short > 0 => Cost::item(0),
+            5 if short > 0 => Cost::key(0, 0),
+            _ => Cost::ITEM,
+        })
+    })
 }
 
 /// The same in JSON, or what is in the way.

@@ -8,7 +8,12 @@ use serde_json::map::Entry;
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 
-use super::{DecodeError, Decoded};
+use super::{DecodeError, Decoded, budgeted};
+use crate::budget::errors::shortened;
+use crate::budget::{self, Cost};
+
+/// How many duplicates are looked at: a client must not be able to make the answer larger than its question.
+const MAX_DUPLICATES: usize = 100;
 
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
     read(body, &Found::default())
@@ -17,7 +22,17 @@ pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
 /// An object without its `managedFields`, and these as text. Most clients send them back as they got them, and they are half of an object.
 pub(crate) fn parted(body: &[u8]) -> Result<(Decoded, Option<Box<RawValue>>), DecodeError> {
     let found = Found { owners: Some(Cell::default()), ..Found::default() };
-    Ok((read(body, &found)?, found.owners.and_then(Cell::into_inner)))
+    Ok((budgeted(body, || read(body, &found))?, found.owners.and_then(Cell::into_inner)))
+}
+
+/// JSON within a body, which spends from the budget that the caller has opened.
+pub(crate) fn plain(json: &[u8]) -> serde_json::Result<Value> {
+    let mut reader = serde_json::Deserializer::from_slice(json);
+    Found::default().value(&mut reader).and_then(|value| reader.end().map(|()| value))
+}
+
+fn spend<E: serde::de::Error>(cost: Cost) -> Result<(), E> {
+    if budget::spend(cost) { Ok(()) } else { Err(E::custom(budget::Exceeded)) }
 }
 
 fn read(body: &[u8], found: &Found) -> Result<Decoded, DecodeError> {
@@ -65,6 +80,7 @@ fn syntax_place(text: &str) -> &'static str {
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) duplicates: RefCell<Vec<String>>,
+    seen: Cell<usize>,
     /// Where the `managedFields` go, if they are wanted apart.
     owners: Option<Cell<Option<Box<RawValue>>>>,
 }
@@ -96,7 +112,7 @@ impl Place<'_> {
                 if !text.is_empty() {
                     text.push('.');
                 }
-                text.push_str(key);
+                text.push_str(shortened(key));
             }
             Step::Index(i) => text.push_str(&format!("[{i}]")),
         }
@@ -109,11 +125,13 @@ impl Found {
     }
 
     fn duplicate(&self, place: &Place<'_>) {
+        if self.seen.replace(self.seen.get() + 1) >= MAX_DUPLICATES {
+            return;
+        }
         let mut text = String::new();
         place.write(&mut text);
         let mut duplicates = self.duplicates.borrow_mut();
-        // A client must not be able to make the answer larger than its question.
-        if duplicates.len() < 100 && !duplicates.contains(&text) {
+        if !duplicates.contains(&text) {
             duplicates.push(text);
         }
     }
@@ -167,11 +185,13 @@ impl<'de> Visitor<'de> for Seed<'_> {
         Number::from_f64(v).map(Value::Number).ok_or_else(|| E::custom("number is not finite"))
     }
 
-    fn visit_str<E>(self, v: &str) -> Result<Value, E> {
+    fn visit_str<E: serde::de::Error>(self, v: &str) -> Result<Value, E> {
+        spend(Cost::string(v.len()))?;
         Ok(Value::String(v.to_owned()))
     }
 
-    fn visit_string<E>(self, v: String) -> Result<Value, E> {
+    fn visit_string<E: serde::de::Error>(self, v: String) -> Result<Value, E> {
+        spend(Cost::string(v.len()))?;
         Ok(Value::String(v))
     }
 
@@ -190,6 +210,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
         let mut list = Vec::new();
         while let Some(item) = items.next_element_seed(self.at(&self.below(Step::Index(list.len()))))? {
+            spend(Cost::item(list.len()))?;
             list.push(item);
         }
         Ok(Value::Array(list))
@@ -198,6 +219,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
         let mut map = Map::new();
         while let Some(key) = entries.next_key::<String>()? {
+            spend(Cost::key(map.len(), key.len()))?;
             let slot = map.entry(key);
             let place = self.below(Step::Key(slot.key()));
             if let Some(owners) = self.found.owners.as_ref().filter(|_| place.is_owners()) {

@@ -1,7 +1,7 @@
 //! Request bodies to values: JSON, YAML, CBOR and Kubernetes' protobuf, with every duplicate key recorded.
 //!
 //! A decoded body is a [`serde_json::Value`] in which the last of duplicate keys won, plus the paths of the duplicates, so
-//! that the caller can warn or refuse ([`crate::schema::FieldValidation`]). Nesting and YAML aliases are bounded.
+//! that the caller can warn or refuse ([`crate::schema::FieldValidation`]). Nesting, YAML aliases and the memory that the value takes are bounded.
 
 mod cbor;
 mod json;
@@ -13,7 +13,9 @@ mod tests;
 
 use serde_json::Value;
 
-pub(crate) use json::parted;
+use crate::budget;
+
+pub(crate) use json::{parted, plain};
 pub use media::MediaType;
 
 /// A decoded body.
@@ -41,12 +43,15 @@ pub enum DecodeError {
     /// The CBOR is malformed, or says what JSON cannot.
     #[error("{0}")]
     Cbor(String),
+    /// The value would take too much memory. The caller answers 413.
+    #[error("{}", budget::Exceeded)]
+    TooLarge,
 }
 
 /// Decodes one document.
 ///
 /// # Errors
-/// [`DecodeError`] when the body is malformed or nested too deeply (128 levels).
+/// [`DecodeError`] when the body is malformed, nested too deeply (128 levels), or takes more than 56 times the larger of its size and 3 MiB.
 ///
 /// ```
 /// use kube_api::decode::{decode, MediaType};
@@ -56,7 +61,7 @@ pub enum DecodeError {
 /// # Ok::<(), kube_api::decode::DecodeError>(())
 /// ```
 pub fn decode(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
-    match media {
+    budgeted(body, || match media {
         MediaType::Json => json::decode(body),
         MediaType::Yaml => yaml::decode(body),
         MediaType::Protobuf => {
@@ -64,5 +69,19 @@ pub fn decode(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
             Ok(Decoded { value, duplicates: Vec::new() })
         }
         MediaType::Cbor => cbor::decode(body),
+    })
+}
+
+/// Decodes YAML that often is JSON, as bodies of server-side apply are. JSON's parser takes a fraction of the time and memory.
+pub(crate) fn yaml_or_json(body: &[u8]) -> Result<Decoded, DecodeError> {
+    /// Below this size the parsers' differences in duplicates and numbers matter more.
+    const LARGE: usize = 128 * 1024;
+    match (body.len() >= LARGE).then(|| decode(body, MediaType::Json)) {
+        None | Some(Err(DecodeError::Json(_))) => decode(body, MediaType::Yaml),
+        Some(decoded) => decoded,
     }
+}
+
+fn budgeted<T>(body: &[u8], decode: impl FnOnce() -> Result<T, DecodeError>) -> Result<T, DecodeError> {
+    budget::decoding(body.len(), decode).unwrap_or(Err(DecodeError::TooLarge))
 }

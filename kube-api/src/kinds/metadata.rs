@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 use super::Kind;
 use super::names;
 use super::validate::formats::caseless_name;
+use crate::budget::errors::is_spent;
 use crate::field::FieldError;
 use crate::pointer::Reach;
 
@@ -97,7 +98,7 @@ fn entries(map: Option<&Value>) -> impl Iterator<Item = (&String, &str)> {
 /// What is wrong with a map of labels at `path`.
 pub(crate) fn labels(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    for (key, value) in entries(map) {
+    for (key, value) in entries(map).take_while(|_| !is_spent()) {
         let keys = names::label_key(key);
         errors.extend(keys.into_iter().map(|c| FieldError::invalid(path.to_string(), key.as_str(), c)));
         let values = names::label_value(value);
@@ -110,7 +111,7 @@ pub(crate) fn labels(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Ve
 pub(crate) fn annotations(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut size = 0;
-    for (key, value) in entries(map) {
+    for (key, value) in entries(map).take_while(|_| !is_spent()) {
         let complaints = caseless_name(key);
         errors.extend(complaints.into_iter().map(|c| FieldError::invalid(path.to_string(), key.as_str(), c)));
         size += key.len() + value.len();
@@ -126,7 +127,7 @@ fn owners(references: Option<&Value>) -> Vec<FieldError> {
     let list = references.and_then(Value::as_array);
     let mut errors = Vec::new();
     let mut controller: Option<&Value> = None;
-    for reference in list.into_iter().flatten() {
+    for reference in list.into_iter().flatten().take_while(|_| !is_spent()) {
         errors.extend(owner(reference, PATH));
         if reference.get("controller") != Some(&Value::Bool(true)) {
             continue;
@@ -175,7 +176,7 @@ fn finalizers(metadata: &Value) -> Vec<FieldError> {
     const PATH: &str = "metadata.finalizers";
     let mut errors = Vec::new();
     let list = strings(metadata, "finalizers");
-    for finalizer in &list {
+    for finalizer in list.iter().take_while(|_| !is_spent()) {
         let complaints = names::label_key(finalizer);
         errors.extend(complaints.into_iter().map(|c| FieldError::invalid(PATH, *finalizer, c)));
     }

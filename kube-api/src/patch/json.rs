@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::PatchError;
 use super::lenient::{expects_nothing, strict};
+use crate::budget::{self, Cost};
 
 /// The most operations one patch may have.
 pub const MAX_OPERATIONS: usize = 10_000;
@@ -25,7 +26,11 @@ const MAX_MOVED: usize = 50_000_000;
 /// [`PatchError::Unprocessable`] when an operation fails, when copies or the result are larger than 3 MiB, and when values end up nested
 /// deeper than 120 levels.
 pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
-    let operations: Vec<Value> = serde_json::from_slice(patch)
+    let operations: Vec<Value> = crate::decode::plain(patch)
+        .and_then(|patch| match patch {
+            Value::Array(operations) => Ok(operations),
+            other => serde_json::from_value(other),
+        })
         .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;
     if operations.len() > MAX_OPERATIONS {
         return Err(PatchError::TooMany { max: MAX_OPERATIONS, got: operations.len() });
@@ -73,7 +78,13 @@ impl Work {
     fn add(&mut self, document: &Value, operation: &PatchOperation) -> Result<(), PatchError> {
         let placed = placed(document, operation).ok_or_else(too_deep)?;
         match operation {
-            PatchOperation::Copy(_) => self.copied += placed,
+            PatchOperation::Copy(copy) => {
+                self.copied += placed;
+                let cost = document.pointer(copy.from.as_str()).map(Cost::of).unwrap_or_default();
+                if self.copied <= MAX_BYTES && !budget::spend(cost) {
+                    return Err(refused(budget::Exceeded));
+                }
+            }
             PatchOperation::Move(_) => self.moved += placed,
             _ => {}
         }

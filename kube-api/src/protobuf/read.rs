@@ -1,4 +1,4 @@
-//! Messages to values. `None` is a message that is malformed.
+//! Messages to values. `None` is a message that is malformed, or exceeds the [budget](crate::budget).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 use super::special::{first, read_int_or_string, read_texts, read_time};
 use super::table::{Either, Field, Mark, Message, Type};
 use super::wire::{Reader, Wire};
+use crate::budget::{Cost, spend};
 
 /// Adds what a message says to an object. `depth` is how many messages may lie within each other.
 pub(super) fn message(
@@ -19,6 +20,7 @@ pub(super) fn message(
     for field in Reader(bytes) {
         let (number, wire) = field?;
         let Some(field) = message.field(number) else { continue };
+        let fields = out.len();
         match (&field.ty, wire) {
             (Type::Message(inner), Wire::Bytes(bytes)) if field.mark == Mark::Flat => {
                 self::message(bytes, inner, out, depth)?;
@@ -30,7 +32,9 @@ pub(super) fn message(
             (Type::Map(item), Wire::Bytes(bytes)) => {
                 let (key, value) = entry(item, bytes, depth)?;
                 let map = out.entry(field.name).or_insert_with(|| Value::Object(Map::new()));
-                map.as_object_mut()?.insert(key, value);
+                let map = map.as_object_mut()?;
+                pay(Cost::key(map.len(), key.len()))?;
+                map.insert(key, value);
             }
             (ty, wire) => {
                 let value = one(ty, wire, depth)?;
@@ -39,8 +43,16 @@ pub(super) fn message(
                 }
             }
         }
+        if out.len() > fields {
+            // Names are the schema's, and may be much longer than the body.
+            pay(Cost::key(fields, 0) + Cost::ITEM)?;
+        }
     }
     Some(())
+}
+
+fn pay(cost: Cost) -> Option<()> {
+    spend(cost).then_some(())
 }
 
 /// Whether a client that speaks JSON would have sent it.
@@ -59,11 +71,13 @@ fn is_said(field: &Field, value: &Value) -> bool {
 /// One item of a list, or numbers packed together.
 fn items(ty: &Type, wire: Wire<'_>, list: &mut Vec<Value>, depth: usize) -> Option<()> {
     let (Type::Int, Wire::Bytes(packed)) = (ty, wire) else {
+        pay(Cost::item(list.len()))?;
         list.push(one(ty, wire, depth)?);
         return Some(());
     };
     let mut reader = Reader(packed);
     while !reader.0.is_empty() {
+        pay(Cost::ITEM)?;
         list.push(reader.varint()?.cast_signed().into());
     }
     Some(())
@@ -116,7 +130,7 @@ fn nested(ty: &Type, bytes: &[u8], depth: usize) -> Option<Value> {
         Type::MicroTime => read_time(bytes, true)?,
         Type::Json => match first(bytes)? {
             [] => Value::Null,
-            json => serde_json::from_slice(json).ok()?,
+            json => crate::decode::plain(json).ok()?,
         },
         Type::Texts => Value::Array(read_texts(bytes, 1)?),
         Type::Message(inner) => object(inner, bytes, depth)?,
@@ -139,7 +153,10 @@ fn either(either: Either, schema: &Message, bytes: &[u8], depth: usize) -> Optio
             (Either::Bool, (2, Wire::Bytes(bytes))) | (_, (1, Wire::Bytes(bytes))) => {
                 return object(schema, bytes, depth);
             }
-            (Either::Schemas, (2, Wire::Bytes(bytes))) => schemas.push(object(schema, bytes, depth)?),
+            (Either::Schemas, (2, Wire::Bytes(bytes))) => {
+                pay(Cost::ITEM)?;
+                schemas.push(object(schema, bytes, depth)?);
+            }
             _ => {}
         }
     }

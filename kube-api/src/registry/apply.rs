@@ -4,13 +4,13 @@ use serde_json::Value;
 
 use super::{Form, Proposal, Registry, Subject, Written};
 use crate::apply::{self, Compared, Live, Operation, Refusal, Scope};
-use crate::decode::{self, Decoded, MediaType};
+use crate::decode::{self, Decoded};
 use crate::error::{Error, Result};
 use crate::kinds::Part;
 use crate::object::meta;
 use crate::pointer::Reach;
 use crate::request::WriteOptions;
-use crate::schema::FieldValidation;
+use crate::schema::{CheckError, FieldValidation};
 
 /// A configuration that somebody applies, and what they should be warned about.
 #[derive(Debug)]
@@ -22,8 +22,8 @@ pub(crate) struct Configuration {
 impl Configuration {
     /// Reads the body of a request that applies an object of this form.
     pub(crate) fn read(form: &Form<'_>, body: &[u8], options: &WriteOptions) -> Result<Self> {
-        let Decoded { value, duplicates } = decode::decode(body, MediaType::Yaml)
-            .map_err(|error| Error::bad_request(format!("error decoding YAML: {error}")))?;
+        let Decoded { value, duplicates } = decode::yaml_or_json(body)
+            .map_err(|error| Error::undecodable("error decoding YAML: ", &error))?;
         let text = |key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default();
         let (version, kind) = (text("apiVersion"), text("kind"));
         if version != form.api_version() || kind != form.kind {
@@ -124,6 +124,7 @@ impl Registry {
 fn refused(subject: &Subject, config: &Value, refusal: Refusal) -> Error {
     match refusal {
         Refusal::Conflicts(conflicts) => Error::ApplyConflict(conflicts),
+        Refusal::Untyped(_) if is_too_large(subject, config) => Error::TooComplex,
         Refusal::Untyped(complaint) => {
             let (kind, name, namespace) = (&subject.kind, meta(config, "name"), meta(config, "namespace"));
             Error::Untyped(format!(
@@ -132,4 +133,10 @@ fn refused(subject: &Subject, config: &Value, refusal: Refusal) -> Error {
             ))
         }
     }
+}
+
+/// Whether a configuration would be refused for its size, were it not for its types. That says more than a 500 does.
+fn is_too_large(subject: &Subject, config: &Value) -> bool {
+    Form::of(&subject.kind).check(&mut config.clone(), &[], FieldValidation::Ignore)
+        == Err(CheckError::TooLarge)
 }

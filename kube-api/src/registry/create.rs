@@ -6,6 +6,7 @@ use super::commit::Decided;
 use super::shape::address;
 use super::{Form, Proposal, Registry, Subject, Written};
 use crate::admission::{Operation, Review};
+use crate::budget;
 use crate::decode::Decoded;
 use crate::error::{Error, Result};
 use crate::object::{clear_meta, given_version, meta, set_meta};
@@ -78,7 +79,7 @@ impl Registry {
             return Err(Error::forbidden(subject.target(), detail));
         }
         // Some defaults follow the name.
-        kind.default(&mut object);
+        budget::growing(|| kind.default(&mut object))?;
         if given_version(&object).is_some() {
             return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
         }
@@ -100,7 +101,7 @@ impl Registry {
         }
         self.dropped.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
-        Form::of(kind).invalid(&subject.name, kind.validate(&object))?;
+        Form::of(kind).validate(&subject.name, || kind.validate(&object))?;
         self.abreast.wait().await;
         self.check(&review, Some(&object), None).await?;
         let mut warnings = kind.warnings(&object);

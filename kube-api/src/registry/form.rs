@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::Proposal;
+use crate::budget;
 use crate::error::{Error, Result};
 use crate::field::FieldError;
 use crate::kinds::{Kind, Strategy, Subresource};
@@ -77,11 +78,13 @@ impl<'k> Form<'k> {
         duplicates: &[String],
         validation: FieldValidation,
     ) -> Result<Vec<String>, CheckError> {
-        let mut found = self.schema.check(object, duplicates, FieldValidation::Warn)?;
-        if let Some(strategy) = self.strategy {
-            let unknown = strategy.prune(object).into_iter();
+        let check = || {
+            let mut found = self.schema.check(object, duplicates, FieldValidation::Warn)?;
+            let unknown = self.strategy.into_iter().flat_map(|strategy| strategy.prune(object));
             found.extend(unknown.map(|path| format!("unknown field \"{path}\"")));
-        }
+            Ok(found)
+        };
+        let found = budget::growing(check).unwrap_or(Err(CheckError::TooLarge))?;
         match validation {
             FieldValidation::Ignore => Ok(Vec::new()),
             FieldValidation::Strict if !found.is_empty() => Err(CheckError::Strict(found)),
@@ -91,11 +94,19 @@ impl<'k> Form<'k> {
 
     /// Upstream answers a patch that makes a malformed object as a patch that is invalid.
     pub(super) fn malformed(&self, patch: Option<&[u8]>, error: &CheckError) -> Error {
+        if *error == CheckError::TooLarge {
+            return Error::TooComplex;
+        }
         let Some(patch) = patch else {
             return Error::bad_request(error.for_kind(self.kind, self.version));
         };
         let errors = vec![FieldError::invalid("patch", String::from_utf8_lossy(patch), error.to_string())];
         Error::Invalid { kind: String::new(), group: String::new(), name: String::new(), errors }
+    }
+
+    /// Runs a validation within the budget of errors.
+    pub(crate) fn validate(&self, name: &str, step: impl FnOnce() -> Vec<FieldError>) -> Result<()> {
+        self.invalid(name, budget::errors::validating(step))
     }
 
     /// The error for what validation found, if anything.

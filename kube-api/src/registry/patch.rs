@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::{Form, Proposal, Registry, Subject, Written};
 use crate::apply::Live;
+use crate::budget;
 use crate::decode::{self, MediaType};
 use crate::error::{Error, Result};
 use crate::kinds::Part;
@@ -73,11 +74,12 @@ pub(crate) fn apply(
 ) -> Result<Proposal> {
     if patch_type == PatchType::Json {
         let mut object = current.clone();
-        json_patch(&mut object, patch).map_err(|e| refused(form, name, &e))?;
+        budget::decoding(patch.len(), || json_patch(&mut object, patch))?
+            .map_err(|e| refused(form, name, &e))?;
         return Ok(Proposal { patch: Some(patch.clone()), ..object.into() });
     }
     let body = decode::decode(patch, MediaType::Json)
-        .map_err(|e| Error::bad_request(format!("error decoding patch: {e}")))?;
+        .map_err(|e| Error::undecodable("error decoding patch: ", &e))?;
     if !body.value.is_object() {
         return Err(Error::bad_request(
             "error decoding patch: json: cannot unmarshal into Go value of type map[string]interface {}",

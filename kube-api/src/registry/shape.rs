@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 
 use super::{Form, Registry, Subject};
 use crate::apply::{Owners, take_given};
+use crate::budget;
 use crate::decode::{Decoded, MediaType, decode};
 use crate::error::{Error, Result};
 use crate::kinds::Kind;
@@ -59,7 +60,7 @@ impl Registry {
         let proposal = Proposal { duplicates: duplicates.to_vec(), ..object.take().into() };
         let (shaped, warnings) = Form::of(kind).shape(proposal, options)?;
         *object = shaped;
-        kind.default(object);
+        budget::growing(|| kind.default(object))?;
         Ok(warnings)
     }
 }
@@ -68,7 +69,8 @@ impl Proposal {
     /// Takes out what the client says about owners, unless that is `known`.
     pub(super) fn take_given(&mut self, known: &str) -> Result<Option<Owners>> {
         if let Some(given) = self.given.take().filter(|given| given.get() != known) {
-            let given = decode(given.get().as_bytes(), MediaType::Json).map_err(Error::bad_request)?;
+            let given = decode(given.get().as_bytes(), MediaType::Json)
+                .map_err(|error| Error::undecodable("", &error))?;
             self.duplicates
                 .extend(given.duplicates.iter().map(|path| format!("metadata.managedFields{path}")));
             set_meta(&mut self.object, "managedFields", given.value);
@@ -86,7 +88,7 @@ impl Proposal {
         match checked {
             Ok(warnings) => Ok(Shaped { object, current, warnings }),
             Err(error) => matches!(error, CheckError::Type(_))
-                .then(|| mend(&form, object, current))
+                .then(|| budget::growing(|| mend(&form, object, current)).ok()?)
                 .flatten()
                 .ok_or_else(|| form.malformed(patch.as_deref(), &error)),
         }

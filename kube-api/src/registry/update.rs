@@ -6,6 +6,7 @@ use super::shape::{Shaped, address};
 use super::{Form, Proposal, Registry, Stored, Subject, Written};
 use crate::admission::{Operation, Review};
 use crate::apply::{Live, settled};
+use crate::budget;
 use crate::error::{Error, Result};
 use crate::kinds::Part;
 use crate::object::{clear_meta, given_version, meta};
@@ -108,7 +109,7 @@ impl Registry {
         let Shaped { mut object, current, mut warnings } = proposal.shape(kind, current, options)?;
         address(subject, &mut object)?;
         // Some defaults follow the name.
-        kind.default(&mut object);
+        budget::growing(|| kind.default(&mut object))?;
         inherit(subject, &mut object, &current)?;
         clear_meta(&mut object, "managedFields");
         let owners = match decided {
@@ -120,7 +121,7 @@ impl Registry {
         self.admit(&review, &mut object, Some(&current)).await?;
         self.dropped.apply(&kind.schema, &mut object, Some(&current));
         part.prepare(kind, &mut object, &current);
-        Form::of(kind).invalid(&subject.name, part.validate(kind, &object, &current))?;
+        Form::of(kind).validate(&subject.name, || part.validate(kind, &object, &current))?;
         self.abreast.wait().await;
         self.check(&review, Some(&object), Some(&current)).await?;
         warnings.extend(self.advice(&review, &object, Some(&current)).await?);

@@ -39,6 +39,9 @@ pub enum CheckError {
     /// Unknown and duplicate fields under [`FieldValidation::Strict`].
     #[error("strict decoding error: {}", .0.join(", "))]
     Strict(Vec<String>),
+    /// With the fields that are always written the object takes too much memory. The caller answers 413.
+    #[error("{}", crate::budget::Exceeded)]
+    TooLarge,
 }
 
 impl CheckError {

@@ -8,6 +8,8 @@ use super::check::{CheckError, Fault};
 use super::node::{Definition, Property, Schema, Type};
 use super::scalar::{canonical_bytes, canonical_quantity, canonical_time, scalar_fits};
 use super::zero::zero;
+use crate::budget::errors::shortened;
+use crate::budget::{Cost, spend};
 
 /// Where the walk is: the path as strict errors write it, the field names as Go's type errors write them.
 #[derive(Default)]
@@ -82,7 +84,7 @@ impl<'s> Walk<'s> {
     ) -> Checked {
         let checked = check(self, value);
         match (checked, &mut self.faults) {
-            (Err(_), Some(faults)) => {
+            (Err(_), Some(faults)) if spend(Cost::ITEM + Cost::string(self.path.len())) => {
                 faults.push((self.path.clone(), value.take()));
                 Ok(())
             }
@@ -101,7 +103,7 @@ impl<'s> Walk<'s> {
     fn note_unknown(&mut self, name: &str) -> bool {
         if self.unknown.len() < MAX_UNKNOWN {
             let dot = if self.path.is_empty() { "" } else { "." };
-            self.unknown.push(format!("{}{dot}{name}", self.path));
+            self.unknown.push(format!("{}{dot}{name}", shortened(&self.path)));
         }
         false
     }

@@ -4,6 +4,7 @@
 use serde_json::{Map, Value};
 
 use super::node::{Definition, Type};
+use crate::budget::{Cost, spend};
 
 /// What Go's encoder does with a field that is not there, or holds the zero of its type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +70,7 @@ pub(super) fn zero(ty: &Type) -> Value {
 }
 
 impl Definition {
-    /// Adds the fields that are always written and are not there.
+    /// Adds the fields that are always written and are not there, as far as the [budget](crate::budget) goes.
     pub(super) fn complete(&self, map: &mut Map<String, Value>) {
         for (at, property) in self.properties.iter().enumerate() {
             let value = match self.zero(at) {
@@ -77,6 +78,9 @@ impl Definition {
                 Zero::Null if !map.contains_key(&property.name) => Value::Null,
                 _ => continue,
             };
+            if !spend(Cost::key(map.len(), property.name.len())) {
+                return;
+            }
             map.insert(property.name.clone(), value);
         }
     }

@@ -49,7 +49,7 @@ fn decoded(call: &Call, offer: Offer, body: &Bytes) -> Result<Decoded> {
             offer.media_types()
         ))
     })?;
-    decode::decode(body, media).map_err(Error::bad_request)
+    decode::decode(body, media).map_err(|error| Error::undecodable("", &error))
 }
 
 /// The options of a deletion, which admission is told, too.

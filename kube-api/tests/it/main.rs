@@ -8,6 +8,7 @@ mod apply;
 mod audit;
 mod bad_input;
 mod behind;
+mod budgets;
 mod catalog;
 mod client;
 mod control_plane;

@@ -12,17 +12,20 @@ mod tests;
 use serde_json::Value;
 
 use super::node::{Additional, Limits, Node};
+use crate::budget::errors::{charged, exempt, size};
 use crate::field::{FieldError, FieldErrorKind};
 
 pub(super) use formats::is_known as is_known_format;
 
 /// More complaints are not named: each is compared with those before it, and a long list can be wrong in every element.
 const MAX_COMPLAINTS: usize = 200;
+/// Nor are more once they take so many bytes: each may show a whole value, or all that an `enum` allows.
+const MAX_BYTES: usize = 1 << 20;
 
 /// What is wrong with a value that lies at `base`; empty for a whole object.
 pub(super) fn validate(schema: &Node, value: &Value, base: &str) -> Vec<FieldError> {
-    let found = Place { base, path: "" }.check(schema, value);
-    found.complaints.into_iter().map(|complaint| complaint.error).collect()
+    let found = exempt(|| Place { base, path: "" }.check(schema, value));
+    found.complaints.into_iter().map(|complaint| charged(complaint.error)).collect()
 }
 
 /// A complaint, and the text by which upstream tells it from others.
@@ -35,6 +38,7 @@ struct Complaint {
 #[derive(Default)]
 struct Outcome {
     complaints: Vec<Complaint>,
+    bytes: usize,
     /// How many checks were passed, or at least made.
     passed: usize,
 }
@@ -46,8 +50,10 @@ impl Outcome {
 
     fn add(&mut self, complaint: Complaint) {
         if self.complaints.len() < MAX_COMPLAINTS
+            && self.bytes < MAX_BYTES
             && self.complaints.iter().all(|known| known.text != complaint.text)
         {
+            self.bytes += size(&complaint.error);
             self.complaints.push(complaint);
         }
     }
@@ -173,10 +179,11 @@ impl Place<'_> {
             all.merge(best);
         }
         if !limits.all_of.is_empty() {
-            let outcomes: Vec<Outcome> =
-                limits.all_of.iter().map(|schema| self.check(schema, value)).collect();
-            let fitting = outcomes.iter().filter(|outcome| outcome.is_fine()).count();
-            outcomes.into_iter().for_each(|outcome| all.merge(outcome));
+            let mut fitting = 0;
+            for outcome in limits.all_of.iter().map(|schema| self.check(schema, value)) {
+                fitting += usize::from(outcome.is_fine());
+                all.merge(outcome);
+            }
             if fitting < limits.all_of.len() {
                 let none = if fitting == 0 { ". None validated" } else { "" };
                 all.add(self.alternatives(&format!("must validate all the schemas (allOf){none}")));

@@ -4,6 +4,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Path, formats, names, number, text};
+use crate::budget::errors::is_spent;
 use crate::field::FieldError;
 
 /// The errors found so far.
@@ -12,12 +13,14 @@ pub(super) struct Errors(pub(super) Vec<FieldError>);
 
 impl Errors {
     pub(super) fn add(&mut self, error: FieldError) {
-        self.0.push(error);
+        if !is_spent() {
+            self.0.push(error);
+        }
     }
 
     /// One error per complaint about a value.
     pub(super) fn complaints(&mut self, path: &Path<'_>, value: impl Serialize, complaints: Vec<String>) {
-        for complaint in complaints {
+        for complaint in complaints.into_iter().take_while(|_| !is_spent()) {
             self.add(FieldError::invalid(path, json!(value), complaint));
         }
     }
@@ -76,7 +79,7 @@ impl Errors {
 
     /// A value that is invalid unless something holds.
     pub(super) fn must(&mut self, path: &Path<'_>, value: impl Serialize, holds: bool, why: &str) {
-        if !holds {
+        if !holds && !is_spent() {
             self.add(FieldError::invalid(path, json!(value), why));
         }
     }

@@ -16,6 +16,7 @@ mod tests;
 
 use serde_json::{Map, Value};
 
+use crate::budget::{Cost, spend};
 use crate::level::DEFAULTS;
 use crate::pointer::key;
 use parse::{expand, rule};
@@ -114,6 +115,9 @@ impl Rule {
                 map.get_mut(key(name)).into_iter().for_each(|next| below.apply(next))
             }
             Self::Below(Step::Make(name), below) => {
+                if !map.contains_key(name) && !spend(Cost::key(map.len(), name.len())) {
+                    return;
+                }
                 let next = map.entry(name.as_str()).or_insert(Value::Null);
                 if next.is_null() {
                     *next = Value::Object(Map::new());
@@ -143,7 +147,7 @@ fn fill(rule: &Fill, map: &mut Map<String, Value>) {
         Some(Value::Number(n)) => rule.zero_is_unset && n.as_i64() == Some(0),
         _ => false,
     };
-    if unset {
+    if unset && spend(Cost::field(map, &rule.field, &rule.value)) {
         map.insert(rule.field.clone(), rule.value.clone());
     }
 }

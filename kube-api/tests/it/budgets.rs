@@ -1,0 +1,114 @@
+//! Bodies within the size limit that would take gigabytes, and dense ones that do not.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::raw::{Admin, admin};
+
+const PODS: &str = "/api/v1/namespaces/default/pods";
+const THINGS: &str = "/apis/a.example/v1/things";
+const JSON: &str = "application/json";
+
+fn many(item: &str, count: usize) -> String {
+    format!("[{}]", vec![item; count].join(","))
+}
+
+fn pod(containers: &str) -> String {
+    format!(
+        r#"{{"apiVersion":"v1","kind":"Pod","metadata":{{"name":"p"}},"spec":{{"containers":{containers}}}}}"#
+    )
+}
+
+/// A field of a protobuf message.
+fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
+    let (mut out, mut length) = (vec![number << 3 | 2], bytes.len());
+    while length > 127 {
+        out.push(length.to_le_bytes()[0] | 128);
+        length >>= 7;
+    }
+    [&out, &length.to_le_bytes()[..1], bytes].concat()
+}
+
+async fn with_things(spec: Value) -> Admin {
+    let (admin, schema) = (admin().await, json!({"type": "object", "properties": {"spec": spec}}));
+    let version =
+        json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}});
+    let names = json!({"plural": "things", "kind": "Thing"});
+    let spec = json!({"group": "a.example", "scope": "Cluster", "names": names, "versions": [version]});
+    let crd = json!({"metadata": {"name": "things.a.example"}, "spec": spec});
+    admin.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd).await.ok();
+    while admin.get(THINGS).await.code != 200 {
+        tokio::task::yield_now().await;
+    }
+    admin
+}
+
+fn thing(spec: &str) -> String {
+    format!(r#"{{"apiVersion":"a.example/v1","kind":"Thing","metadata":{{"name":"t"}},"spec":{spec}}}"#)
+}
+
+#[tokio::test]
+async fn a_pod_with_a_million_containers_is_too_large_in_every_format() {
+    let (admin, containers) = (admin().await, many("{}", 1_000_000));
+    admin.client().await;
+    admin.call(Method::POST, PODS, JSON, pod(r#"[{"name":"c","image":"i"}]"#)).await.ok();
+    let names = field(1, &[field(1, b"v1"), field(2, b"Pod")].concat());
+    let protobuf = [b"k8s\0".to_vec(), names, field(2, &field(2, &b"\x12\0".repeat(1_000_000)))].concat();
+    let cbor = [b"\xa1\x64spec\xa1\x6acontainers\x9f".to_vec(), b"\xa1\x60\x60".repeat(1_000_000)].concat();
+    let one = format!("{PODS}/p?fieldManager=m");
+    let replace = format!(r#"[{{"op":"replace","path":"/spec/containers","value":{containers}}}]"#);
+    for (method, target, media, body) in [
+        (Method::POST, PODS, JSON, pod(&containers).into_bytes()),
+        (Method::POST, PODS, JSON, pod(&many(r#"{"":0}"#, 400_000)).into_bytes()),
+        (Method::POST, PODS, "application/vnd.kubernetes.protobuf", protobuf),
+        (Method::PATCH, &one, "application/merge-patch+json", pod(&containers).into_bytes()),
+        (Method::PATCH, &one, "application/apply-patch+yaml", pod(&containers).into_bytes()),
+        (Method::PATCH, &one, "application/json-patch+json", replace.into_bytes()),
+    ] {
+        assert_eq!(admin.call(method, target, media, body).await.code, 413, "{media}");
+    }
+    use kube_api::decode::{DecodeError, MediaType, decode};
+    assert_eq!(decode(&cbor, MediaType::Cbor), Err(DecodeError::TooLarge));
+    let aliases = format!("a: &a {}\nb: {}", "x".repeat(1 << 20), many("*a", 50));
+    assert_eq!(decode(aliases.as_bytes(), MediaType::Yaml), Err(DecodeError::TooLarge));
+}
+
+#[tokio::test]
+async fn error_lists_have_an_end() {
+    let admin = admin().await;
+    admin.client().await;
+    let owners = many(r#"{"controller":true}"#, 20_000);
+    let owned = format!(r#"{{"metadata":{{"name":"p","ownerReferences":{owners}}}}}"#);
+    for body in [pod(&many("{}", 20_000)), owned] {
+        let answer = admin.call(Method::POST, PODS, JSON, body).await;
+        let (code, _, message) = answer.status();
+        assert!(code == 422 && message.ends_with("the rest is not shown]"), "{code}");
+        assert!(
+            message.len() < 3 << 20 && answer.json()["details"]["causes"].as_array().unwrap().len() <= 1001
+        );
+    }
+}
+
+#[tokio::test]
+async fn defaults_that_multiply_are_too_large() {
+    let mut nested = json!({"type": "string", "default": "x".repeat(1000)});
+    for _ in 0..4 {
+        let items = json!({"type": "object", "properties": {"a": nested}});
+        nested = json!({"type": "array", "items": items, "default": vec![json!({}); 100]});
+    }
+    let admin = with_things(nested).await;
+    assert_eq!(admin.call(Method::POST, THINGS, JSON, thing("[{}]")).await.code, 413);
+    admin.call(Method::POST, THINGS, JSON, thing("[]")).await.ok();
+}
+
+#[tokio::test]
+async fn dense_objects_pass() {
+    let either =
+        json!({"x-kubernetes-int-or-string": true, "anyOf": [{"type": "integer"}, {"type": "string"}]});
+    let items = json!({"type": "object", "properties": {"a": either}});
+    let admin = with_things(json!({"type": "array", "items": items})).await;
+    let (body, apply) = (thing(&many(r#"{"a":""}"#, 150_000)), format!("{THINGS}/t?fieldManager=m"));
+    assert_eq!(admin.call(Method::PATCH, &apply, "application/apply-patch+yaml", body).await.code, 201);
+    let full = many(r#"{"name":"v12345"}"#, (3 << 20) / 18);
+    assert!(kube_api::decode::decode(full.as_bytes(), kube_api::decode::MediaType::Json).is_ok());
+}
