@@ -18,6 +18,8 @@ pub struct Backend {
     pub endpoints: Vec<SocketAddr>,
     /// Whether they speak HTTP/2 without being asked.
     pub http2: bool,
+    /// Whether the Service exists, and has the port.
+    pub(crate) has_port: bool,
     turn: AtomicUsize,
 }
 
@@ -40,6 +42,7 @@ impl Backend {
             None => Some(port.port) == number,
         };
         let Some(port) = ports.find(|port| is_wanted(port) && is_tcp(port)) else { return backend };
+        backend.has_port = true;
         backend.http2 = matches!(port.app_protocol.as_deref(), Some("kubernetes.io/h2c" | "grpc"));
         let all = |usable: fn(&Endpoint) -> bool| {
             let mut found: Vec<_> = slices.iter().flat_map(|slice| addresses(slice, port, usable)).collect();

@@ -19,6 +19,9 @@ pub struct Config {
     /// The client then also has to create, patch and delete Services and EndpointSlices, and no other proxy may serve the same
     /// controller. Default: none.
     pub gateway_endpoint: Option<IpAddr>,
+    /// Whether the proxy's sockets at [`Config::gateway_endpoint`] are listed in the EndpointSlice `kube-system/cluster-ingress`, by which
+    /// `kube-netproxy` takes them for a pod in network policies. Default: false.
+    pub announce: bool,
     /// Where clients reach this proxy: told in each Ingress's status, and in each Gateway's. Default: none, nothing is told.
     pub addresses: Vec<IpAddr>,
     /// The certificate for names that no Ingress has one for. Default: none, such connections are refused.
@@ -46,6 +49,7 @@ impl Default for Config {
             classless: false,
             gateways: false,
             gateway_endpoint: None,
+            announce: false,
             addresses: Vec::new(),
             fallback: None,
             connections: 4096,

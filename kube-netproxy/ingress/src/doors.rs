@@ -7,17 +7,22 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube_ctrl_informer::Key;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::certificates::{Certificates, Hosts};
-use crate::gateway::{Door, Front};
+use crate::gateway::{Door, Front, Ports};
 use crate::listen::Server;
 use crate::upstream::BoxError;
+use crate::world::World;
 use crate::writer::Writer;
 
 /// Whoever may make Gateways must not use up the files of the process.
 const MOST: usize = 512;
+/// The EndpointSlice that lists all sockets, and how many ports a slice may have.
+const ANNOUNCED: (&str, &str) = ("kube-system", "cluster-ingress");
+const MOST_ANNOUNCED: usize = 100;
 
 /// Those that are open. They close when the value is dropped.
 pub(crate) struct Doors {
@@ -63,6 +68,33 @@ impl Doors {
             }
         }
         worked
+    }
+
+    /// Lists all sockets for network policies, each named after the port that clients know; says whether that worked.
+    pub(crate) async fn announce(&self, shared: Ports, world: &World, writer: &Writer) -> bool {
+        let shared = [("http", shared.http), ("https", shared.https)];
+        let shared = shared.into_iter().filter_map(|(name, port)| Some((name.to_owned(), port?)));
+        let own = self
+            .open
+            .iter()
+            .map(|(door, socket)| (format!("port-{}-{}", door.port, socket.port), socket.port));
+        let port = |(name, port)| json!({"name": name, "port": port, "protocol": "TCP"});
+        let ports: Value = shared.chain(own).take(MOST_ANNOUNCED).map(port).collect();
+        let ((namespace, name), endpoints) =
+            (ANNOUNCED, json!([{"addresses": [self.ip], "conditions": {"ready": true}}]));
+        let is_there =
+            |slice: &Arc<EndpointSlice>| json!(slice.ports) == ports && json!(slice.endpoints) == endpoints;
+        if world.find(namespace, name).1.iter().any(is_there) {
+            return true;
+        }
+        let labels =
+            json!({"kubernetes.io/service-name": name, "endpointslice.kubernetes.io/managed-by": "cluster"});
+        let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": name, "labels": labels},
+            "addressType": if self.ip.is_ipv4() { "IPv4" } else { "IPv6" }, "ports": ports, "endpoints": endpoints});
+        let written = writer.apply::<EndpointSlice>(&Key::new(namespace, name), slice).await;
+        written
+            .inspect_err(|error| tracing::warn!(%error, "failed to write EndpointSlice {namespace}/{name}"))
+            .is_ok()
     }
 
     async fn lead_here(&mut self, front: &Front, writer: &Writer) -> Result<(), BoxError> {

@@ -2,19 +2,25 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use k8s_openapi::api::networking::v1::Ingress;
 use kube::Client;
+use kube_ctrl_informer::Clock;
+use kube_ctrl_informer::events::Recorder;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::access::{AuthSecrets, auth_secret};
 use crate::certificates::{Certificates, certified};
 use crate::doors::Doors;
 use crate::gateway::{Door, Plan, Ports};
 use crate::listen::Server;
+use crate::problems::{AGAIN, Reporter, missing_certificates};
 use crate::routes::{Routes, served};
 use crate::secrets::Read;
 use crate::world::{Known, World};
@@ -43,8 +49,8 @@ impl fmt::Debug for IngressProxy {
 }
 
 impl IngressProxy {
-    /// A proxy that does nothing until it is run. The client has to read Ingresses, their classes, Services, EndpointSlices and Secrets of type
-    /// `kubernetes.io/tls`, and to write the status of Ingresses.
+    /// A proxy that does nothing until it is run. The client has to read Ingresses, their classes, Services, EndpointSlices and Secrets
+    /// (those of type `kubernetes.io/tls`, and those that annotations name), and to write events and the status of Ingresses.
     ///
     /// # Errors
     /// [`Error::Certificate`] for the fallback.
@@ -113,38 +119,62 @@ impl IngressProxy {
         let ports = Ports { http: http.map(|one| open(one, false)), https: https.map(|one| open(one, true)) };
         let (world, changed) = (World::default(), Arc::new(Notify::new()));
         let followed = world.follow(&self.client, &self.config, &changed);
-        let work =
-            futures::future::join3(followed, self.rebuild(&world, &changed, &server, ports), server.sweep());
+        ports.https.inspect(|port| server.forwarder.https_port.store(*port, Ordering::Relaxed));
+        let (recorder, events) = Recorder::new(self.client.clone(), Clock::system());
+        let rebuilt = self.rebuild(&world, &changed, &server, ports, Reporter::new(recorder));
+        let work = futures::future::join4(followed, rebuilt, server.sweep(), events.run(end.clone()));
         shutdown.run_until_cancelled(work).await;
         server.tasks.close();
         let _ = tokio::time::timeout(self.config.drain, server.tasks.wait()).await;
     }
 
     /// Has no end.
-    async fn rebuild(&self, world: &World, changed: &Notify, server: &Arc<Server>, ports: Ports) {
+    async fn rebuild(
+        &self,
+        world: &World,
+        changed: &Arc<Notify>,
+        server: &Arc<Server>,
+        ports: Ports,
+        mut reporter: Reporter,
+    ) {
         world.settled(&self.config).await;
         let (mut read, mut known, writer) = (Read::default(), Known::default(), Writer(self.client.clone()));
         let mut doors = self.config.gateway_endpoint.map(|ip| Doors::new(server.clone(), ip));
+        let mut secrets = AuthSecrets::default();
         loop {
-            let (ingresses, classes) = (world.ingresses.list(), world.classes.list());
-            let routes = Routes::new(&ingresses, &classes, &self.config, &|namespace, name| {
-                world.find(namespace, name)
-            });
+            let ours = served(&world.ingresses.list(), &world.classes.list(), &self.config);
+            secrets
+                .watch(ours.iter().filter_map(|one| auth_secret(one)).collect(), &self.client, changed)
+                .await;
+            let routes = routes(&ours, world, &secrets, &mut reporter);
             let Plan { tables, certificates, statuses, fronts } = world.plan(&self.config, ports, &mut known);
-            let ours = served(&ingresses, &classes, &self.config);
             self.certificates.replace(read.hosts(&ours, &|key| world.secrets.get(key)), certificates);
             *server.forwarder.rules.write() = (tables, routes);
             self.ready.send_replace(true);
             let mut told = true;
             if let Some(doors) = &mut doors {
                 told = doors.keep(&fronts, &world.services.list(), &writer).await;
+                if self.config.announce {
+                    told &= doors.announce(ports, world, &writer).await;
+                }
             }
             told &= writer.tell(&ours, &self.config.addresses).await & writer.write(&statuses).await;
             tokio::select! {
                 () = changed.notified() => {}
-                () = tokio::time::sleep(RETRY), if !told => {}
+                () = tokio::time::sleep(if told { AGAIN } else { RETRY }) => {}
             }
             tokio::time::sleep(GATHER).await;
         }
     }
+}
+
+/// The routes of these Ingresses, whose owners are told what is wrong with them.
+fn routes(ours: &[Arc<Ingress>], world: &World, secrets: &AuthSecrets, reporter: &mut Reporter) -> Routes {
+    let find = |namespace: &str, name: &str| world.find(namespace, name);
+    let (routes, problems) = Routes::build(ours, &find, &|key, layout| secrets.users(key, layout));
+    reporter.report(ours.iter().zip(problems).flat_map(|(ingress, problems)| {
+        let certificates = missing_certificates(ingress, |key| world.secrets.get(key).is_some());
+        problems.into_iter().chain(certificates).map(move |problem| (&**ingress, problem))
+    }));
+    routes
 }

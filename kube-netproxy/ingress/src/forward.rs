@@ -1,15 +1,18 @@
 //! Finds out whose a request is, and notes what became of it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use bytes::Bytes;
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::header::{AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
+use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::access::{self, Guard, Refusal};
 use crate::errand::Errand;
 use crate::gateway::{Asked, Rule, Tables};
 use crate::head::host_of;
@@ -21,23 +24,27 @@ use crate::{Backend, Config, Routes};
 pub(crate) type Answer = Response<Either<Incoming, Full<Bytes>>>;
 /// Copies of requests under way at a time; what is more is not copied.
 const MIRRORED: usize = 1024;
+const HTTPS: u16 = 443;
 
 /// Forwards requests.
 pub(crate) struct Forwarder {
     pub(crate) rules: RwLock<(Tables, Routes)>,
     pub(crate) mirrors: Arc<Semaphore>,
     pub(crate) config: Config,
+    /// Where plain HTTP is redirected to.
+    pub(crate) https_port: AtomicU16,
 }
 
 /// Who takes a request.
 enum Taker {
     Gateway(Arc<Rule>),
-    Ingress(Arc<Backend>),
+    Ingress(Arc<Backend>, Vec<Arc<Guard>>),
 }
 
 impl Forwarder {
     pub(crate) fn new(config: Config) -> Self {
-        Self { rules: RwLock::default(), mirrors: Arc::new(Semaphore::new(MIRRORED)), config }
+        let mirrors = Arc::new(Semaphore::new(MIRRORED));
+        Self { rules: RwLock::default(), mirrors, config, https_port: AtomicU16::new(HTTPS) }
     }
 
     /// What no Gateway takes at a socket that all share is for Ingresses.
@@ -48,7 +55,8 @@ impl Forwarder {
         let (gateways, ingresses) = &*self.rules.read();
         match gateways.find(&visitor.door, &asked) {
             None if visitor.door.gateway.is_none() => {
-                ingresses.by_name(&host, path).cloned().map(Taker::Ingress)
+                let backend = ingresses.by_name(&host, path)?.clone();
+                Some(Taker::Ingress(backend, ingresses.guards(&host, path)))
             }
             rule => rule.map(Taker::Gateway),
         }
@@ -62,8 +70,11 @@ impl Forwarder {
         let (answer, backend) = match self.taker(visitor, host, &request) {
             // Boxed, or the requests of Ingresses would carry the room for it.
             Some(Taker::Gateway(rule)) => Box::pin(self.follow(visitor, &named, &rule, request)).await,
-            Some(Taker::Ingress(backend)) => {
+            Some(Taker::Ingress(backend, guards)) if guards.is_empty() => {
                 (self.errand(visitor, &named).run(&backend, request).await, Some(backend))
+            }
+            Some(Taker::Ingress(backend, guards)) => {
+                (Box::pin(self.guarded(visitor, &named, (&backend, &guards), request)).await, Some(backend))
             }
             None => (say(StatusCode::NOT_FOUND, "no Ingress has a rule for this"), None),
         };
@@ -73,6 +84,49 @@ impl Forwarder {
             let (path, backend) = (uri.path(), backend.as_ref().map_or("", |backend| &backend.name));
             tracing::info!(target: "ingress::access", peer = %visitor.peer, %method, host, path, status, ?took, backend);
         }
+        answer
+    }
+
+    /// Forwards a request that all guards admit.
+    async fn guarded(
+        &self,
+        visitor: &Arc<Visitor>,
+        named: &HeaderValue,
+        (backend, guards): (&Backend, &[Arc<Guard>]),
+        mut request: Request<Incoming>,
+    ) -> Answer {
+        let host = host_name(named.to_str().unwrap_or_default());
+        let (client, is_encrypted) = (visitor.peer.ip(), visitor.door.is_encrypted);
+        let authorization = request.headers().get(AUTHORIZATION).cloned();
+        let asked =
+            access::Request { client, host: &host, is_encrypted, authorization: authorization.as_ref() };
+        for guard in guards {
+            if let Err(refusal) = guard.admit(asked).await {
+                return self.refuse(refusal, &host, request.uri());
+            }
+            if guard.takes_password() {
+                request.headers_mut().remove(AUTHORIZATION);
+            }
+        }
+        self.errand(visitor, named).run(backend, request).await
+    }
+
+    fn refuse(&self, refusal: Refusal, host: &str, uri: &Uri) -> Answer {
+        let (status, why, header) = match refusal {
+            Refusal::Closed => {
+                (StatusCode::SERVICE_UNAVAILABLE, "this Ingress is not served, see its events", None)
+            }
+            Refusal::Forbidden => (StatusCode::FORBIDDEN, "not from this address", None),
+            Refusal::Unauthorized(challenge) => {
+                (StatusCode::UNAUTHORIZED, "a password is needed", Some((WWW_AUTHENTICATE, challenge)))
+            }
+            Refusal::PlainHttp => {
+                let location = over_https(host, self.https_port.load(Ordering::Relaxed), uri);
+                (StatusCode::PERMANENT_REDIRECT, "use HTTPS", location.map(|location| (LOCATION, location)))
+            }
+        };
+        let mut answer = say(status, why);
+        answer.headers_mut().extend(header);
         answer
     }
 
@@ -87,6 +141,12 @@ impl Forwarder {
             copies: Vec::new(),
         }
     }
+}
+
+fn over_https(host: &str, port: u16, uri: &Uri) -> Option<HeaderValue> {
+    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    let port = if port == HTTPS { String::new() } else { format!(":{port}") };
+    format!("https://{host}{port}{}", uri.path_and_query().map_or("/", |rest| rest.as_str())).parse().ok()
 }
 
 pub(crate) fn say(status: StatusCode, why: &'static str) -> Answer {

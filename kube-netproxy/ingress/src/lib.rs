@@ -4,8 +4,7 @@
 //! up to date from a cluster, speaks HTTP/1.1, HTTP/2 and TLS on sockets that the caller opened, and tells in
 //! each Ingress's status where it answers. With [`Config::gateways`] it does the same for the Gateway API.
 //!
-//! For Ingresses it does not rewrite paths or redirect, which routes of Gateways do. It does not authenticate
-//! or limit rates, and reads no annotations but the old one for the class.
+//! For Ingresses it does not rewrite paths, which routes of Gateways do, and it does not limit rates.
 //!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -41,6 +40,15 @@
 //! - A connection stays on one thread if [`IngressProxy::on`] names runtimes that have one each. A request then
 //!   takes less of the kernel's time than where threads take work from each other.
 //!
+//! # Annotations
+//! - Honoured are ingress-nginx's `auth-type: basic` with `auth-secret`, `auth-secret-type` and `auth-realm`;
+//!   `allowlist-source-range`, `whitelist-source-range`, `denylist-source-range` and `satisfy`; and `ssl-redirect`
+//!   and `force-ssl-redirect` of any controller.
+//! - An Ingress with another access annotation of a known controller (client certificates, external authentication,
+//!   middlewares, plugins, snippets), or with one that is invalid, keeps its rules and answers 503 to them.
+//! - A path that a backend may take for a guarded one (`//admin`, `/x/../admin`, `/%61dmin`) has to pass that guard too.
+//! - Events name these annotations, those that are ignored, and Services and Secrets that are missing.
+//!
 //! # Gateways
 //! - GatewayClass, Gateway, HTTPRoute, GRPCRoute (v1) and ReferenceGrant (v1beta1). [`gateway_definitions`] are
 //!   their definitions, for a cluster that has none.
@@ -53,8 +61,10 @@
 //!   of type `LoadBalancer` beside it, which leads to further sockets of this proxy, 512 at most in all. Without
 //!   it, listeners on other ports are told `PortUnavailable`.
 //! - Values match exactly or by regular expression, paths also by prefix. An expression has to match the
-//!   whole value, and takes linear time and 256 KiB at most. A rule with one that makes no sense, or with an
-//!   `ExtensionRef`, is dropped, and the route says so.
+//!   whole value, and takes linear time and 256 KiB at most. A rule with one that makes no sense is dropped,
+//!   and the route says so.
+//! - A rule with an unsupported filter, as `ExtensionRef`, answers 500, and so do a route with an access annotation
+//!   and a listener that asks for client certificates. Their status says why.
 //! - Of a mirrored request the copy is given up where it falls behind, and no more than 1024 are under way.
 //! - Rules for retries, session persistence, policies, TLS to endpoints and TLS that passes through are not served. That
 //!   an HTTPRoute and a GRPCRoute share a hostname is no conflict here: their rules count together.
@@ -62,6 +72,7 @@
 //! | module | what it is |
 //! |---|---|
 //! | `routes`, `backend` | which endpoints a request goes to |
+//! | `access`, `problems` | who may use an Ingress, and what its owner is told |
 //! | `secrets`, `certificates` | Secrets, by host |
 //! | `forward`, `errand`, `head` | one request |
 //! | `listen`, `doors`, `conversation`, `visitor` | sockets, and connections of clients |
@@ -70,6 +81,7 @@
 //! | `metrics` | what is counted |
 //! | `world`, `driver`, `writer` | from a cluster to all that, and back |
 
+mod access;
 mod backend;
 mod certificates;
 mod config;
@@ -82,6 +94,7 @@ mod gateway;
 mod head;
 mod listen;
 mod metrics;
+mod problems;
 mod routes;
 mod secrets;
 #[cfg(test)]

@@ -1,15 +1,16 @@
 //! Which backend a request goes to.
 
+mod build;
+
 use std::borrow::Cow;
-use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressClass};
+use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 
-use crate::gateway::written;
+use crate::access::{Guard, readings};
 use crate::{Backend, Config};
 
 /// The old way to name a class.
@@ -23,20 +24,39 @@ pub type Found = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
 pub struct Routes {
     /// By host; a wildcard without its star, and nothing for rules without a host.
     hosts: HashMap<String, Host>,
+    has_guards: bool,
+    /// A backend without endpoints.
+    nowhere: Arc<Backend>,
 }
 
 #[derive(Debug, Default)]
 struct Host {
     /// The ones that count more come first.
     paths: Vec<Route>,
-    default: Option<Arc<Backend>>,
+    default: Option<Target>,
+    guards: Vec<WideGuard>,
+}
+
+/// The guard of all paths with a prefix.
+#[derive(Debug)]
+struct WideGuard {
+    prefix: String,
+    /// The length of the longest rule that it holds for.
+    rank: usize,
+    guard: Arc<Guard>,
+}
+
+#[derive(Debug, Clone)]
+struct Target {
+    backend: Arc<Backend>,
+    guard: Option<Arc<Guard>>,
 }
 
 #[derive(Debug)]
 struct Route {
     path: String,
     exact: bool,
-    backend: Arc<Backend>,
+    target: Target,
 }
 
 impl Route {
@@ -87,63 +107,64 @@ impl Routes {
         config: &Config,
         find: &dyn Fn(&str, &str) -> Found,
     ) -> Self {
-        let mut routes = Self::default();
-        for ingress in served(ingresses, classes, config) {
-            routes.take(&ingress, find);
-        }
-        for host in routes.hosts.values_mut() {
-            // Stable: of two with the same path the older Ingress's stays first.
-            host.paths.sort_by_key(|route| (Reverse(route.path.trim_end_matches('/').len()), !route.exact));
-        }
-        routes
+        Self::build(&served(ingresses, classes, config), find, &|_, _| None).0
     }
 
-    fn take(&mut self, ingress: &Ingress, find: &dyn Fn(&str, &str) -> Found) {
-        let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
-        let Some(spec) = &ingress.spec else { return };
-        let backend = |wanted: &IngressBackend| {
-            let wanted = wanted.service.as_ref()?;
-            let (service, slices) = find(namespace, &wanted.name);
-            Some(Arc::new(Backend::of(namespace, wanted, service.as_deref(), &slices)))
-        };
-        let default = spec.default_backend.as_ref().and_then(backend);
-        let rules = spec.rules.iter().flatten();
-        if rules.clone().next().is_none() {
-            self.hosts.entry(String::new()).or_default().default_to(default.as_ref());
-        }
-        for rule in rules {
-            let host = self.hosts.entry(written(rule.host.as_deref().unwrap_or_default())).or_default();
-            host.default_to(default.as_ref());
-            for path in rule.http.iter().flat_map(|http| &http.paths) {
-                // A backend that is no Service is nothing that could be asked.
-                let Some(backend) = backend(&path.backend) else { continue };
-                let text = path.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
-                host.paths.push(Route { path: text.to_owned(), exact: path.path_type == "Exact", backend });
-            }
-        }
-    }
-
-    /// The backend for a host, with or without a port, and a path.
+    /// The backend for a host, with or without a port, and a path. Where an Ingress's annotations restrict access it has no endpoints:
+    /// only [`IngressProxy`](crate::IngressProxy) knows who asks.
     #[must_use]
     pub fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
-        self.by_name(&host_name(host), path)
+        let host = host_name(host);
+        let is_restricted = self.guards(&host, path).iter().any(|guard| guard.restricts());
+        self.by_name(&host, path).map(|backend| if is_restricted { &self.nowhere } else { backend })
     }
 
-    /// The same for a host as rules write it.
+    /// The backend for a host as rules write it, whatever its guards say.
     pub(crate) fn by_name(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
-        let wildcard = host.find('.').and_then(|dot| host.get(dot..));
-        let hosts = || [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get(name?));
-        let routes = hosts().find_map(|host| host.paths.iter().find(|route| route.takes(path)));
-        let default = || hosts().find_map(|host| host.default.as_ref());
-        routes.map(|route| &route.backend).or_else(default)
+        self.target(host, path).map(|target| &target.backend)
     }
-}
 
-impl Host {
-    fn default_to(&mut self, backend: Option<&Arc<Backend>>) {
-        if self.default.is_none() {
-            self.default = backend.cloned();
+    /// The guards that a request has to pass: that of its rule, and those of the rules that a backend may take it for.
+    pub(crate) fn guards(&self, host: &str, path: &str) -> Vec<Arc<Guard>> {
+        let mut guards: Vec<Arc<Guard>> = Vec::new();
+        if !self.has_guards {
+            return guards;
         }
+        for path in readings(path).iter().map(String::as_str).chain([path]) {
+            let own = self.target(host, path).and_then(|target| target.guard.as_ref());
+            for guard in self.wide_guards(host, path).into_iter().chain(own) {
+                if !guards.iter().any(|known| Arc::ptr_eq(known, guard)) {
+                    guards.push(guard.clone());
+                }
+            }
+        }
+        guards
+    }
+
+    /// Those that hold for a path whichever rule takes it, unless that rule is of a more special host, or longer than theirs.
+    fn wide_guards(&self, host: &str, path: &str) -> Vec<&Arc<Guard>> {
+        let begins =
+            |prefix: &str| path.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
+        let mut guards = Vec::new();
+        for host in self.hosts(host) {
+            let taken = host.paths.iter().find(|route| route.takes(path)).map(|route| route.path.len());
+            let holding = host.guards.iter().filter(|wide| begins(&wide.prefix) && taken <= Some(wide.rank));
+            guards.extend(holding.map(|wide| &wide.guard));
+            if taken.is_some() {
+                break;
+            }
+        }
+        guards
+    }
+
+    fn hosts<'r>(&'r self, host: &str) -> impl Iterator<Item = &'r Host> {
+        let wildcard = host.find('.').and_then(|dot| host.get(dot..));
+        [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get(name?))
+    }
+
+    fn target(&self, host: &str, path: &str) -> Option<&Target> {
+        let route = self.hosts(host).find_map(|host| host.paths.iter().find(|route| route.takes(path)));
+        route.map(|route| &route.target).or_else(|| self.hosts(host).find_map(|host| host.default.as_ref()))
     }
 }
 

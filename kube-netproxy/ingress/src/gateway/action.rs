@@ -22,6 +22,8 @@ pub(super) struct Action {
     pub(super) limits: Limits,
     /// Failures are said as gRPC's clients understand them.
     pub(super) is_grpc: bool,
+    /// It stands in for one that cannot be done, and that may have been there to keep somebody out.
+    pub(super) is_closed: bool,
     turn: AtomicU32,
 }
 
@@ -67,6 +69,11 @@ fn next(turn: &AtomicU32) -> u64 {
 pub(super) type Resolve<'a> = &'a mut dyn FnMut(&BackendRef) -> Option<Arc<Backend>>;
 
 impl Action {
+    /// One without targets, whose requests fail.
+    pub(super) fn closed(is_grpc: bool) -> Self {
+        Self { is_grpc, is_closed: true, ..Self::default() }
+    }
+
     pub(super) fn new(rule: &HttpRule, is_grpc: bool, resolve: Resolve<'_>) -> Result<Self, Unsupported> {
         let mut action = Self { is_grpc, ..Self::default() };
         for filter in &rule.filters {

@@ -1,7 +1,5 @@
 //! Which listeners a route attaches to.
 
-use std::sync::Arc;
-
 use serde_json::{Value, json};
 
 use super::compiled::Compiled;
@@ -9,7 +7,6 @@ use super::listener::Judged;
 use super::objects::{GROUP, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Object, Parent, Spec};
 use super::plan::Scene;
 use super::route::Route;
-use super::rule::Rule;
 use super::served::Served;
 use super::status::{Condition, Write};
 use super::table::{Tables, common, written};
@@ -32,10 +29,8 @@ pub(super) fn attach(
         let Some(served) = served.iter_mut().find(|served| is_named(&parent, route, served.gateway)) else {
             continue;
         };
-        let accepted = match &compiled.accepted {
-            Some(no) => no.clone(),
-            None => join(route, &parent, served, scene, &compiled.rules, tables),
-        };
+        let joined = join(route, &parent, served, scene, &compiled, tables);
+        let accepted = compiled.accepted.clone().unwrap_or(joined);
         let conditions = [Some(accepted), Some(compiled.resolved.clone()), compiled.partial.clone()];
         let conditions: Vec<_> = conditions.into_iter().flatten().collect();
         let old = before.iter().filter(is_ours).find(|old| old["parentRef"] == *reference);
@@ -68,7 +63,7 @@ fn join(
     parent: &Parent,
     served: &mut Served<'_>,
     scene: &Scene<'_>,
-    rules: &[Arc<Rule>],
+    compiled: &Compiled,
     tables: &mut Tables,
 ) -> Condition {
     let is_wanted = |listener: &&mut Judged<'_>| {
@@ -94,7 +89,9 @@ fn join(
             continue;
         }
         attached = true;
-        listener.attached.insert((route.kind, route.name()));
+        if compiled.accepted.is_none() {
+            listener.attached.insert((route.kind, route.name()));
+        }
         if !listener.is_programmed() {
             continue;
         }
@@ -102,7 +99,7 @@ fn join(
         for (door, host) in listener.doors.iter().flat_map(|door| hosts.iter().map(move |host| (door, host)))
         {
             let table = tables.at(door);
-            for rule in rules {
+            for rule in &compiled.rules {
                 table.add(&listener.host, host, rule.rank(created, route.name()), rule.clone());
             }
         }

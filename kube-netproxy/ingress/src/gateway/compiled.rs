@@ -12,6 +12,7 @@ use super::route::Route;
 use super::rule::Rule;
 use super::status::Condition;
 use crate::Backend;
+use crate::access::restricting;
 
 /// A route's rules, and what is said about them wherever they attach.
 pub(super) struct Compiled {
@@ -30,21 +31,24 @@ impl Compiled {
                 let found = backend(route, reference, scene);
                 found.map_err(|condition| _ = resolved.get_or_insert(condition)).ok()
             };
-            let compiled = Action::new(wanted, route.is_grpc(), &mut resolve).and_then(|action| {
-                let (action, everything) = (Arc::new(action), [HttpMatch::default()]);
-                let matches = if wanted.matches.is_empty() { &everything[..] } else { &wanted.matches };
-                matches
-                    .iter()
-                    .map(|one| Rule::new(one, &action, scene.pattern).map(Arc::new))
-                    .collect::<Result<Vec<_>, _>>()
-            });
-            match compiled {
+            let action = match restricting(&route.metadata) {
+                Some(key) => Err(format!("the annotation {key} is not supported here")),
+                None => Action::new(wanted, route.is_grpc(), &mut resolve),
+            };
+            let mut reason = action.as_ref().err().cloned();
+            // Without the rule its requests would go to a wider one, past the filter that was to check them.
+            let action = Arc::new(action.unwrap_or_else(|_| Action::closed(route.is_grpc())));
+            let everything = [HttpMatch::default()];
+            let matches = if wanted.matches.is_empty() { &everything[..] } else { &wanted.matches };
+            let compiled = matches.iter().map(|one| Rule::new(one, &action, scene.pattern).map(Arc::new));
+            match compiled.collect::<Result<Vec<_>, _>>() {
                 Ok(compiled) => rules.extend(compiled),
-                Err(reason) => dropped.push(format!("rule {at}: {reason}")),
+                Err(why) => _ = reason.get_or_insert(why),
             }
+            dropped.extend(reason.map(|reason| format!("rule {at}: {reason}")));
         }
         let why = format!("Dropped Rule: {}", dropped.join("; "));
-        let none_is_left = rules.is_empty() && !dropped.is_empty();
+        let none_is_left = dropped.len() == route.rules.len() && !dropped.is_empty();
         let partial = (!dropped.is_empty() && !none_is_left).then(|| Condition {
             kind: "PartiallyInvalid",
             holds: true,

@@ -119,11 +119,12 @@ fn class() -> Value {
     )
 }
 
+/// What asks for client certificates is kept, so that its listener is refused and not served to everybody.
 fn gateway() -> Value {
     let certificate = json!({"group": with_default(text(), json!("")), "kind": with_default(name(), json!("Secret")),
         "name": name(), "namespace": name()});
     let tls = json!({"mode": one_of(&["Terminate", "Passthrough"], "Terminate"),
-        "certificateRefs": list(64, object(&["name"], certificate)),
+        "certificateRefs": list(64, object(&["name"], certificate)), "frontendValidation": anything(),
         "options": {"type": "object", "additionalProperties": text()}});
     let selector = object(
         &[],
@@ -143,7 +144,8 @@ fn gateway() -> Value {
     let address = json!({"type": with_default(name(), json!("IPAddress")), "value": text()});
     object(
         &["gatewayClassName", "listeners"],
-        json!({"gatewayClassName": name(), "listeners": listeners, "addresses": list(16, object(&[], address))}),
+        json!({"gatewayClassName": name(), "listeners": listeners, "addresses": list(16, object(&[], address)),
+            "tls": anything()}),
     )
 }
 

@@ -15,6 +15,7 @@ use super::ports::{conflict, doors, speaks_http};
 use super::route::Route;
 use super::status::{Condition, Occasion};
 use super::table::{Door, written};
+use crate::access::restricting;
 
 /// A listener that has been looked at.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub(super) struct Judged<'a> {
     pub(super) certificates: Vec<Arc<CertifiedKey>>,
     /// Routes by kind and name: one may name a listener twice.
     pub(super) attached: BTreeSet<(&'static str, String)>,
+    /// It restricts access in a way that is not implemented, and keeps its hosts from other listeners.
+    pub(super) is_closed: bool,
     kinds: Vec<&'static str>,
     conditions: Vec<Condition>,
 }
@@ -51,16 +54,21 @@ impl<'a> Judged<'a> {
             Ok(doors) => (doors, Condition::yes("Accepted")),
             Err(refused) => (Vec::new(), refused),
         };
+        let restriction = restriction(gateway, wanted).filter(|_| accepted.holds);
+        let is_closed = restriction.is_some();
+        let unsupported =
+            |what| Condition::no("Accepted", "UnsupportedValue", format!("{what} is not supported here"));
+        let accepted = restriction.map_or(accepted, unsupported);
         let resolved = wrong_kind.or(unresolved).unwrap_or_else(|| Condition::yes("ResolvedRefs"));
         // Without a certificate nobody can be served; of several, some may be missing.
-        let works = !doors.is_empty() && (!is_encrypted || !certificates.is_empty());
+        let works = !is_closed && !doors.is_empty() && (!is_encrypted || !certificates.is_empty());
         let programmed = match works {
             true => Condition::yes("Programmed"),
             false => Condition::no("Programmed", "Invalid", "see the other conditions"),
         };
         let conditions = vec![accepted, conflict, resolved, programmed];
         let host = written(wanted.hostname.as_deref().unwrap_or_default());
-        Self { wanted, host, doors, certificates, attached: BTreeSet::new(), kinds, conditions }
+        Self { wanted, host, doors, certificates, attached: BTreeSet::new(), is_closed, kinds, conditions }
     }
 
     pub(super) fn is_programmed(&self) -> bool {
@@ -90,6 +98,13 @@ impl<'a> Judged<'a> {
         json!({"name": self.wanted.name, "supportedKinds": kinds, "attachedRoutes": self.attached.len(),
             "conditions": occasion.conditions(&self.conditions, &old.map_or(Value::Null, |old| old["conditions"].clone()))})
     }
+}
+
+/// What a listener is to demand of clients.
+fn restriction<'g>(gateway: &'g Object<GatewaySpec>, wanted: &Listener) -> Option<&'g str> {
+    let own = wanted.tls.as_ref().is_some_and(|tls| !tls.frontend_validation.is_null());
+    let certificates = wanted.protocol == "HTTPS" && (own || gateway.spec.validates_clients(wanted.port));
+    certificates.then_some("validation of client certificates").or_else(|| restricting(&gateway.metadata))
 }
 
 /// The kinds of routes that a listener takes, and whether it wants others too.

@@ -34,6 +34,6 @@ pub(crate) use pattern::Patterns;
 pub(crate) use plan::{Plan, Scene, plan};
 pub(crate) use ports::Ports;
 pub(crate) use route::Route;
-pub(crate) use rule::{Asked, Rule};
+pub(crate) use rule::{Asked, Rule, decode as form_decoded};
 pub(crate) use status::Write;
 pub(crate) use table::{Door, Tables, names, written};

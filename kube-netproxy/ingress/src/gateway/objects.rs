@@ -95,9 +95,17 @@ pub(crate) struct GatewaySpec {
     pub(crate) listeners: Vec<Listener>,
     pub(crate) addresses: Vec<Address>,
     infrastructure: Value,
+    tls: Value,
 }
 
 impl GatewaySpec {
+    /// Whether `tls.frontend` asks for client certificates on a port.
+    pub(crate) fn validates_clients(&self, port: u32) -> bool {
+        let frontend = &self.tls["frontend"];
+        let own = frontend["perPort"].as_array().into_iter().flatten().find(|one| one["port"] == port);
+        !own.map_or(&frontend["default"], |own| &own["tls"])["validation"].is_null()
+    }
+
     pub(crate) fn has_parameters(&self) -> bool {
         !self.infrastructure["parametersRef"].is_null()
     }
@@ -125,6 +133,7 @@ pub(crate) struct Listener {
 pub(crate) struct Tls {
     pub(crate) mode: Option<String>,
     pub(crate) certificate_refs: Vec<Reference>,
+    pub(crate) frontend_validation: Value,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

@@ -86,6 +86,18 @@ impl Rule {
         })
     }
 
+    /// One that takes every request, and fails it.
+    pub(super) fn closed() -> Self {
+        let action = Arc::new(Action::closed(false));
+        Self {
+            path: PathRule::Prefix(String::new()),
+            method: None,
+            headers: Vec::new(),
+            query: Vec::new(),
+            action,
+        }
+    }
+
     pub(super) fn takes(&self, asked: &Asked<'_>) -> bool {
         let header = |(name, wanted): &(HeaderName, Wanted)| {
             // Several lines of one header are one value with commas.
@@ -172,7 +184,7 @@ fn parameter(query: &str, wanted: &str) -> Option<String> {
 }
 
 /// As forms encode text.
-fn decode(text: &str) -> String {
+pub(crate) fn decode(text: &str) -> String {
     let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
     while let [first, after @ ..] = rest {
         let digit = |at: usize| after.get(at).and_then(|digit| char::from(*digit).to_digit(16));

@@ -47,6 +47,8 @@ impl<'a> Served<'a> {
                 }
                 if listener.is_programmed() {
                     plan.tables.at(door).listen(&listener.host);
+                } else if listener.is_closed {
+                    plan.tables.at(door).close(&listener.host);
                 }
             }
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kube_ctrl_informer::Key;
 
 use super::rule::{Asked, Rank, Rule};
+use crate::access::readings;
 
 /// Where clients come in.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +64,12 @@ impl Table {
         self.0.entry(listener.to_owned()).or_default();
     }
 
+    /// Makes a listener known that fails all its requests.
+    pub(super) fn close(&mut self, listener: &str) {
+        let rule = Rule::closed();
+        self.add(listener, listener, rule.rank(None, String::new()), Arc::new(rule));
+    }
+
     pub(super) fn add(&mut self, listener: &str, host: &str, rank: Rank, rule: Arc<Rule>) {
         let rules = self.0.entry(listener.to_owned()).or_default().entry(host.to_owned()).or_default();
         // Of the same rank the first in its route stays first.
@@ -82,7 +89,11 @@ impl Tables {
         self.0.entry(door.clone()).or_default()
     }
 
+    /// A closed rule also takes what a backend may read as its path.
     pub(crate) fn find(&self, door: &Door, asked: &Asked<'_>) -> Option<Arc<Rule>> {
-        self.0.get(door)?.find(asked)
+        let table = self.0.get(door)?;
+        let closed =
+            |path: &String| table.find(&Asked { path, ..*asked }).filter(|rule| rule.action.is_closed);
+        readings(asked.path).iter().find_map(closed).or_else(|| table.find(asked))
     }
 }

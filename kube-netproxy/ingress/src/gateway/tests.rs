@@ -371,3 +371,32 @@ fn definitions_name_what_is_read() {
     let plurals = ["gatewayclasses", "gateways", "httproutes", "grpcroutes", "referencegrants"];
     assert_eq!(names, plurals.map(|plural| format!("{plural}.gateway.networking.k8s.io")));
 }
+
+#[test]
+fn what_cannot_be_checked_does_not_fall_through_to_a_wider_rule() {
+    let is_closed = |world: &World, door: &Door, host: &str, path: &str| {
+        let asked = Asked { host, path, query: "", method: &Method::GET, headers: &HeaderMap::new() };
+        world.plan().tables.find(door, &asked).unwrap().action.target().is_none()
+    };
+    let (wide, admin) =
+        (route("wide", &[], json!([{"backendRefs": to("web")}])), json!([{"path": {"value": "/admin"}}]));
+    let filter =
+        json!([{"type": "ExtensionRef", "extensionRef": {"group": "a.test", "kind": "Auth", "name": "a"}}]);
+    let filtered = route("r", &[], json!([{"matches": admin, "filters": filter, "backendRefs": to("web")}]));
+    let mut annotated = route("r", &[], json!([{"matches": admin, "backendRefs": to("web")}]));
+    annotated["metadata"]["annotations"] = json!({"konghq.com/plugins": "key-auth"});
+    let door = Door { gateway: None, port: 80, is_encrypted: false };
+    for guarded in [filtered, annotated] {
+        let mut world = World::new([gateway(json!([plain("l", None)])), wide.clone(), guarded]);
+        let closed = ["/admin/x", "/x/../admin", "/x"].map(|path| is_closed(&world, &door, "a.test", path));
+        assert_eq!(closed, [true, true, false]);
+        world.settle();
+        assert_eq!(world.said("r", "/parents/0/conditions")[0], "Accepted=False UnsupportedValue");
+    }
+    let mut mutual = gateway(json!([{"name": "l", "port": 443, "protocol": "HTTPS", "hostname": "a.test"}]));
+    mutual["spec"]["tls"] = json!({"frontend": {"default": {"validation": {"caCertificateRefs": []}}}});
+    let mut world = World::new([mutual, wide]);
+    assert!(is_closed(&world, &Door { gateway: None, port: 443, is_encrypted: true }, "a.test", "/"));
+    world.settle();
+    assert_eq!(world.said("g", "/listeners/0/conditions")[0], "Accepted=False UnsupportedValue");
+}

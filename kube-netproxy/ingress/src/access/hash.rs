@@ -1,0 +1,71 @@
+//! Password hashes, as `htpasswd` and `openssl passwd` write them.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, SHA256, digest};
+use sha_crypt::{PasswordVerifier, ShaCrypt};
+
+use super::md5_crypt::md5_crypt;
+
+/// Whoever writes a Secret must not keep a thread for more than about a second a request.
+const MAX_BCRYPT_COST: u32 = 14;
+const MAX_SHA_ROUNDS: u32 = 1_000_000;
+
+/// See the module.
+#[derive(Clone)]
+pub(super) enum Hash {
+    Bcrypt(String),
+    ShaCrypt(String),
+    Md5Crypt { magic: &'static str, salt: String, sum: String },
+    Sha1 { sum: Vec<u8>, salt: Vec<u8> },
+    Plain(String),
+}
+
+impl Hash {
+    /// None for another scheme, as DES `crypt`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        if let Some(encoded) = text.strip_prefix("{SHA}").or_else(|| text.strip_prefix("{SSHA}")) {
+            let bytes = STANDARD.decode(encoded).ok()?;
+            let (sum, salt) = bytes.split_at_checked(SHA1_OUTPUT_LEN)?;
+            return Some(Self::Sha1 { sum: sum.to_vec(), salt: salt.to_vec() });
+        }
+        if let Some(password) = text.strip_prefix("{PLAIN}") {
+            return Some(Self::Plain(password.to_owned()));
+        }
+        let mut fields = text.strip_prefix('$')?.splitn(3, '$');
+        let (scheme, first, rest) = (fields.next()?, fields.next()?, fields.next()?);
+        let within = |number: &str, most| number.parse::<u32>().is_ok_and(|number| number <= most);
+        let md5 = |magic| Self::Md5Crypt { magic, salt: first.to_owned(), sum: rest.to_owned() };
+        match scheme {
+            "2a" | "2b" | "2y" if within(first, MAX_BCRYPT_COST) => Some(Self::Bcrypt(text.to_owned())),
+            "5" | "6"
+                if first.strip_prefix("rounds=").is_none_or(|rounds| within(rounds, MAX_SHA_ROUNDS)) =>
+            {
+                Some(Self::ShaCrypt(text.to_owned()))
+            }
+            "apr1" => Some(md5("$apr1$")),
+            "1" => Some(md5("$1$")),
+            _ => None,
+        }
+    }
+
+    /// Blocks.
+    pub(super) fn is_of(&self, password: &[u8]) -> bool {
+        match self {
+            Self::Bcrypt(hash) => bcrypt::verify(password, hash).unwrap_or(false),
+            Self::ShaCrypt(hash) => ShaCrypt::default().verify_password(password, hash.as_str()).is_ok(),
+            Self::Md5Crypt { magic, salt, sum } => {
+                is_same(md5_crypt(password, magic, salt.as_bytes()).as_bytes(), sum.as_bytes())
+            }
+            Self::Sha1 { sum, salt } => {
+                is_same(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[password, salt].concat()).as_ref(), sum)
+            }
+            Self::Plain(plain) => is_same(password, plain.as_bytes()),
+        }
+    }
+}
+
+/// Compares digests, so that the time tells nothing about where the two differ.
+fn is_same(one: &[u8], other: &[u8]) -> bool {
+    digest(&SHA256, one).as_ref() == digest(&SHA256, other).as_ref()
+}

@@ -1,0 +1,115 @@
+//! From Ingresses to routes, and to what is wrong with them.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend};
+
+use super::{Found, Host, Route, Routes, Target, WideGuard};
+use crate::Backend;
+use crate::access::{self, Guard, Lookup, pattern_prefix};
+use crate::gateway::written;
+use crate::problems::Problem;
+
+impl Routes {
+    /// The routes of the Ingresses that are served, and the problems of each.
+    pub(crate) fn build(
+        ingresses: &[Arc<Ingress>],
+        find: &dyn Fn(&str, &str) -> Found,
+        users: Lookup<'_>,
+    ) -> (Self, Vec<Vec<Problem>>) {
+        let (mut routes, mut all) = (Self::default(), Vec::new());
+        for ingress in ingresses {
+            let mut problems = Vec::new();
+            let guard = access::read(ingress, users, &mut problems);
+            routes.has_guards |= guard.is_some();
+            Reader { ingress, guard, find, problems: &mut problems }.add_to(&mut routes);
+            all.push(problems);
+        }
+        for host in routes.hosts.values_mut() {
+            // Stable: of two with the same path the older Ingress's stays first.
+            host.paths.sort_by_key(|route| (Reverse(route.path.trim_end_matches('/').len()), !route.exact));
+        }
+        (routes, all)
+    }
+}
+
+/// One Ingress while its rules are read.
+struct Reader<'r> {
+    ingress: &'r Ingress,
+    guard: Option<Arc<Guard>>,
+    find: &'r dyn Fn(&str, &str) -> Found,
+    problems: &'r mut Vec<Problem>,
+}
+
+impl Reader<'_> {
+    fn add_to(mut self, routes: &mut Routes) {
+        let Some(spec) = &self.ingress.spec else { return };
+        let default = spec.default_backend.as_ref().and_then(|backend| self.target(backend));
+        let rules = spec.rules.as_deref().unwrap_or_default();
+        if rules.is_empty() {
+            let host = routes.hosts.entry(String::new()).or_default();
+            host.default = host.default.take().or_else(|| default.clone());
+        }
+        for rule in rules {
+            let name = rule.host.as_deref().unwrap_or_default();
+            let host = routes.hosts.entry(written(name)).or_default();
+            host.default = host.default.take().or_else(|| default.clone());
+            let paths = rule.http.as_ref().map(|http| http.paths.as_slice()).unwrap_or_default();
+            // Such an Ingress is there to guard the paths of others, as the master of nginx's mergeable ones.
+            if paths.is_empty() && default.is_none() && !name.is_empty() {
+                self.guard_all(host, "", usize::MAX);
+            }
+            paths.iter().for_each(|path| self.add_path(host, name, path));
+        }
+    }
+
+    fn add_path(&mut self, host: &mut Host, name: &str, wanted: &HTTPIngressPath) {
+        let Some(target) = self.target(&wanted.backend) else { return };
+        let path = wanted.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
+        let exact = wanted.path_type == "Exact";
+        // What the pattern was to match would go to a wider rule otherwise.
+        if let Some(prefix) = pattern_prefix(path).filter(|_| !exact) {
+            self.guard_all(host, prefix, path.len());
+        }
+        let is_same = |other: &Route| {
+            other.exact == exact && other.path.trim_end_matches('/') == path.trim_end_matches('/')
+        };
+        if self.guard.is_some() && host.paths.iter().any(is_same) {
+            let message = format!(
+                "{name}{path} is an earlier rule's, and this Ingress's annotations do not apply to it"
+            );
+            self.problems.push(Problem::new("RuleConflict", message));
+        }
+        host.paths.push(Route { path: path.to_owned(), exact, target });
+    }
+
+    fn guard_all(&self, host: &mut Host, prefix: &str, rank: usize) {
+        host.guards.extend(self.guard.clone().map(|guard| WideGuard {
+            prefix: prefix.to_owned(),
+            rank,
+            guard,
+        }));
+    }
+
+    /// A backend that is no Service is nothing that could be asked; with a guard it keeps its requests from other rules.
+    fn target(&mut self, wanted: &IngressBackend) -> Option<Target> {
+        let namespace = self.ingress.metadata.namespace.as_deref().unwrap_or_default();
+        let guard = self.guard.clone();
+        let Some(wanted) = &wanted.service else {
+            self.problems
+                .push(Problem::new("UnsupportedBackend", "only Services are backends here".to_owned()));
+            return guard.is_some().then(|| Target { backend: Arc::default(), guard });
+        };
+        let (service, slices) = (self.find)(namespace, &wanted.name);
+        let backend = Backend::of(namespace, wanted, service.as_deref(), &slices);
+        if !backend.has_port {
+            let message = match service {
+                Some(_) => format!("Service {} not found: it has no such TCP port", backend.name),
+                None => format!("Service {namespace}/{} not found", wanted.name),
+            };
+            self.problems.push(Problem::new("ServiceNotFound", message));
+        }
+        Some(Target { backend: Arc::new(backend), guard })
+    }
+}
