@@ -77,7 +77,7 @@ pub async fn grant_provisioner(admin: &Client) -> Result<(), Failure> {
 /// The account in `kube-system` that keeps network policies in force.
 pub const POLICIES: &str = "network-policies";
 
-/// Lets it see pods and their policies.
+/// Lets it see pods, their policies, and where built-in DNS and ingress answer.
 ///
 /// # Errors
 /// If the API server refuses it.
@@ -86,6 +86,7 @@ pub async fn grant_policies(admin: &Client) -> Result<(), Failure> {
         rule(&FOLLOW, "", &["pods"]),
         rule(&["get", "list", "watch"], "", &["namespaces"]),
         rule(&FOLLOW, "networking.k8s.io", &["networkpolicies"]),
+        rule(&FOLLOW, "discovery.k8s.io", &["endpointslices"]),
     ];
     let account = json!({"kind": "ServiceAccount", "name": POLICIES, "namespace": "kube-system"});
     grant(admin, "system:network-policies", &rules, &account).await?;
@@ -96,7 +97,7 @@ pub async fn grant_policies(admin: &Client) -> Result<(), Failure> {
 /// The account in `kube-system` that serves Ingresses and Gateways.
 pub const INGRESS: &str = "ingress";
 
-/// Lets it see these with all that they name, certificates among them, and write their statuses.
+/// Lets it see these with all that they name, certificates among them, and write their statuses and events.
 ///
 /// # Errors
 /// If the API server refuses it.
@@ -111,6 +112,7 @@ pub async fn grant_ingress(admin: &Client) -> Result<(), Failure> {
         rule(&["patch"], ingresses, &["ingresses/status"]),
         rule(&FOLLOW, gateways, &of_gateways),
         rule(&["patch"], gateways, &statuses),
+        rule(&["create", "patch"], "", &["events"]),
     ];
     let account = json!({"kind": "ServiceAccount", "name": INGRESS, "namespace": "kube-system"});
     grant(admin, "system:ingress", &rules, &account).await?;

@@ -47,6 +47,7 @@ pub(super) async fn start(
     let config = Config {
         classless: true,
         gateways: true,
+        announce: true,
         gateway_endpoint: gateway_endpoint(flags, &admin).await?,
         addresses: vec![flags.node_ip()],
         fallback: Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem }),

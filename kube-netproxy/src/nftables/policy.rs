@@ -1,7 +1,7 @@
 //! Network policies in the kernel: a table per IP family, `kube-netpolicy`, with what is not open.
 //!
-//! What a pod sends passes the chain `egress-check`, what it receives after that `ingress-check`, both where packets are forwarded: what comes
-//! from the node itself or goes to it passes neither. Packets of connections that exist pass, and a pod's to itself (`itself`, a set). The maps
+//! What a pod sends passes the chain `egress-check`, what it receives after that `ingress-check`, both where packets are forwarded; what it
+//! sends to the node passes `node-check`, and what comes from the node nothing. Packets of connections that exist pass, and a pod's to itself (`itself`, a set). The maps
 //! `senders` and `receivers` lead from a pod's address to a chain with a rule for everything that is allowed; what comes to its end is dropped. Pods
 //! with the same policies share a chain. `peers-…` are the sets of pods that rules name.
 //!
@@ -25,6 +25,8 @@ use crate::policy::{Allowance, Peers, PolicyRules, PortRange};
 const RECEIVERS: &str = "receivers";
 const SENDERS: &str = "senders";
 const ITSELF: &str = "itself";
+const NODE_CHECK: &str = "node-check";
+const ICMPV6: u8 = 58;
 /// Established and related (`NF_CT_STATE_BIT`).
 const EXISTING: u32 = 0b110;
 /// Chains and sets that nothing leads to any more, from which on the table is made anew.
@@ -42,6 +44,7 @@ struct Image {
     sets: BTreeMap<String, BTreeSet<IpAddr>>,
     senders: BTreeMap<IpAddr, String>,
     receivers: BTreeMap<IpAddr, String>,
+    egress_to_node: bool,
 }
 
 fn named(kind: &str, what: &impl Hash) -> String {
@@ -52,7 +55,7 @@ fn named(kind: &str, what: &impl Hash) -> String {
 
 impl Image {
     fn of(rules: &PolicyRules, family: Family) -> Self {
-        let mut image = Self::default();
+        let mut image = Self { egress_to_node: rules.egress_to_node, ..Self::default() };
         for (pods, side, kind) in
             [(&rules.egress, Side::Destination, "egress"), (&rules.ingress, Side::Source, "ingress")]
         {
@@ -99,7 +102,9 @@ impl PolicyTable {
             let chains = old.chains.keys().filter(|name| !new.chains.contains_key(*name)).count();
             chains + old.sets.keys().filter(|name| !new.sets.contains_key(*name)).count()
         };
-        let old = self.image.take().filter(|old| !new.is_empty() && !old.is_empty() && stale(old) < STALE);
+        let fits =
+            |old: &Image| !old.is_empty() && old.egress_to_node == new.egress_to_node && stale(old) < STALE;
+        let old = self.image.take().filter(|old| !new.is_empty() && fits(old));
         let Some(old) = old else {
             // What an earlier process or state left goes in the same transaction.
             writer.new_table();
@@ -143,10 +148,12 @@ fn begin(new: &Image, writer: &mut Writer<'_>) -> Cost {
     ]) {
         writer.map(&shape, id);
     }
-    for (chain, hook, side, ways) in [
+    let forwarded = [
         ("egress-check", Hook::EGRESS, Side::Source, SENDERS),
         ("ingress-check", Hook::INGRESS, Side::Destination, RECEIVERS),
-    ] {
+    ];
+    let local = new.egress_to_node.then_some((NODE_CHECK, Hook::INPUT, Side::Source, SENDERS));
+    for (chain, hook, side, ways) in forwarded.into_iter().chain(local) {
         let family = writer.family;
         let width = if family == Family::V4 { 1 } else { 4 };
         writer.chain(chain, Some(hook));
@@ -164,6 +171,13 @@ fn begin(new: &Image, writer: &mut Writer<'_>) -> Cost {
         ];
         writer.rule(chain, &existing);
         writer.rule(chain, &itself);
+        if (chain, family) == (NODE_CHECK, Family::V6) {
+            // Without neighbour discovery a pod could not reach its gateway, and so nobody.
+            writer.rule(
+                chain,
+                &[Expr::Protocol(0), Expr::Equal(0, vec![ICMPV6]), Expr::Verdict(Verdict::Accept)],
+            );
+        }
         writer.rule(chain, &[Expr::Address(0, family, side), Expr::Dispatch(0, ways)]);
     }
     change(&Image::default(), new, writer)

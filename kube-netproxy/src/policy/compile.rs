@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::builtin::{Builtin, NAMESPACE};
 use super::member::Member;
 use super::rule::{Peer, PodPeer, Port, Rule};
 use super::rules::{Allowance, Peers, PolicyRules, PortRange};
@@ -20,6 +21,7 @@ impl Policies {
         if self.policies.is_empty() {
             return rules;
         }
+        rules.egress_to_node = self.egress_to_node;
         for (name, pod) in self.pods.iter().filter(|(_, pod)| pod.node == node) {
             for direction in [Direction::Ingress, Direction::Egress] {
                 let Some(allowances) = self.allowances(pod, direction, &mut rules.groups) else { continue };
@@ -66,6 +68,9 @@ impl Policies {
         };
         let mut pairs = Vec::new();
         for peer in peers {
+            for builtin in self.builtins.iter().filter(|_| direction == Direction::Egress) {
+                pairs.extend(self.to_builtin(rule, peer, builtin, groups));
+            }
             let Some(ports) = &rule.ports else {
                 pairs.push((self.peers(peer, groups), None));
                 continue;
@@ -90,6 +95,36 @@ impl Policies {
                     }
                 }
             }
+        }
+        pairs
+    }
+
+    /// What a peer of an egress rule allows of built-in DNS or ingress: their own ports of the nodes, and no others.
+    fn to_builtin(
+        &self,
+        rule: &Rule,
+        peer: Option<&Peer>,
+        (name, builtin): (&String, &Builtin),
+        groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
+    ) -> Vec<(Peers, Option<PortRange>)> {
+        let pod = (&builtin.pod, self.labels_of(NAMESPACE));
+        let group: Arc<str> = match peer {
+            Some(Peer::Pods(pods)) if !pods.matches(pod.0, pod.1) => return Vec::new(),
+            None | Some(Peer::Pods(_)) => format!("built-in {name}").into(),
+            Some(Peer::Range { range, except }) => {
+                format!("built-in {name} in {range} but {except:?}").into()
+            }
+        };
+        let sockets =
+            builtin.sockets.iter().filter(|at| rule.allows_port(Some(pod.0), at.protocol, at.pod_port));
+        let pairs: Vec<_> = sockets
+            .map(|at| (Peers::Group(group.clone()), Some(single(at.protocol, at.node_port))))
+            .collect();
+        if !pairs.is_empty() {
+            let is_meant = |address: &IpAddr| peer.is_none_or(|peer| peer.is(*address, Some(pod)));
+            groups
+                .entry(group)
+                .or_insert_with(|| builtin.addresses.iter().copied().filter(is_meant).collect());
         }
         pairs
     }

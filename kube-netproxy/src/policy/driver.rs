@@ -9,6 +9,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, select_all};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client};
@@ -17,6 +18,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::builtin::{MANAGED_BY, NAMESPACE};
 use super::gate::{Admission, Gate};
 use super::world::Policies;
 use crate::compile::key;
@@ -48,6 +50,8 @@ impl Default for EnforcerConfig {
 
 /// Pods that wait at the gate at a time; more wait before it.
 const WAITING: usize = 256;
+/// How long the first rules wait for EndpointSlices, which a client may not be allowed to read.
+const SLICES_WITHIN: Duration = Duration::from_secs(2);
 
 /// Keeps the network policies of a cluster in force for the pods of one node.
 pub struct Enforcer {
@@ -70,12 +74,14 @@ enum Kind {
     Pod,
     Namespace,
     Policy,
+    Slice,
 }
 
 enum Object {
     Pod(Box<Pod>),
     Namespace(Box<Namespace>),
     Policy(Box<NetworkPolicy>),
+    Slice(Box<EndpointSlice>),
 }
 
 impl Object {
@@ -84,6 +90,7 @@ impl Object {
             Self::Pod(pod) => &pod.metadata,
             Self::Namespace(namespace) => &namespace.metadata,
             Self::Policy(policy) => &policy.metadata,
+            Self::Slice(slice) => &slice.metadata,
         }
     }
 }
@@ -95,7 +102,8 @@ impl Versioned for Object {
 }
 
 impl Enforcer {
-    /// An enforcer that does nothing until it is run. The client has to read pods, namespaces and network policies of the whole cluster.
+    /// An enforcer that does nothing until it is run. The client has to read pods, namespaces and network policies of the whole cluster,
+    /// and for [built-in DNS and ingress](Policies::set_endpoint_slice) the EndpointSlices of `kube-system`.
     #[must_use]
     pub fn new(client: Client, dataplane: Arc<dyn Dataplane>, config: EnforcerConfig) -> Self {
         let (sender, admissions) = mpsc::channel(WAITING);
@@ -128,6 +136,10 @@ impl Enforcer {
         let mut state = State::default();
         let (mut dirty, mut due) = (true, Instant::now());
         let dataplane = self.dataplane.clone();
+        match dataplane.honours_egress_to_node() {
+            true => state.policies.restrict_egress_to_node(),
+            false => tracing::warn!("this dataplane lets pods reach their node whatever egress policies say"),
+        }
         loop {
             let known = state.is_complete();
             tokio::select! {
@@ -167,7 +179,14 @@ impl Enforcer {
         let policies = Source::all::<NetworkPolicy>(client.clone(), seed ^ 5)
             .events(|text| Ok(Object::Policy(decode(text)?)))
             .map(|event| (Kind::Policy, event));
-        select_all([pods.boxed(), namespaces.boxed(), policies.boxed()]).boxed()
+        let path = format!("/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices");
+        let slices = Source::new(client.clone(), path, seed ^ 6)
+            .labels(format!("{}={}", MANAGED_BY.0, MANAGED_BY.1))
+            .events(|text| Ok(Object::Slice(decode(text)?)))
+            .map(|event| (Kind::Slice, event));
+        let late =
+            futures::stream::once(tokio::time::sleep(SLICES_WITHIN)).map(|()| (Kind::Slice, Event::Absent));
+        select_all([pods.boxed(), namespaces.boxed(), policies.boxed(), slices.boxed(), late.boxed()]).boxed()
     }
 
     /// Applies the rules as they are now; says whether that worked.
@@ -212,7 +231,7 @@ struct State {
     deleted: BTreeSet<String>,
     waiting: Vec<oneshot::Sender<()>>,
     /// What the lists under way have named so far, and which have been complete.
-    lists: [(Option<BTreeSet<String>>, bool); 3],
+    lists: [(Option<BTreeSet<String>>, bool); 4],
 }
 
 impl State {
@@ -224,7 +243,7 @@ impl State {
         let (names, complete) = &mut self.lists[kind as usize];
         let name_of = |metadata: &ObjectMeta| match kind {
             Kind::Namespace => metadata.name.clone().unwrap_or_default(),
-            Kind::Pod | Kind::Policy => key(metadata),
+            Kind::Pod | Kind::Policy | Kind::Slice => key(metadata),
         };
         match event {
             Event::Begun => *names = Some(BTreeSet::new()),
@@ -234,6 +253,7 @@ impl State {
                 match object {
                     Object::Pod(pod) => self.policies.set_pod(&pod),
                     Object::Namespace(namespace) => self.policies.set_namespace(&namespace),
+                    Object::Slice(slice) => self.policies.set_endpoint_slice(&slice),
                     Object::Policy(policy) => {
                         self.deleted.remove(&name);
                         self.policies.set_policy(&policy);
@@ -246,6 +266,7 @@ impl State {
             Event::Deleted(metadata) => match kind {
                 Kind::Pod => self.policies.remove_pod(&name_of(&metadata)),
                 Kind::Namespace => self.policies.remove_namespace(&name_of(&metadata)),
+                Kind::Slice => self.policies.remove_endpoint_slice(&name_of(&metadata)),
                 Kind::Policy => _ = self.deleted.insert(name_of(&metadata)),
             },
             Event::Listed(_) => {
@@ -254,6 +275,7 @@ impl State {
                 match kind {
                     Kind::Pod => self.policies.retain_pods(&names),
                     Kind::Namespace => self.policies.retain_namespaces(&names),
+                    Kind::Slice => self.policies.builtins.retain(|name, _| names.contains(name)),
                     Kind::Policy => self.deleted.extend(self.policies.policies_but(&names)),
                 }
             }

@@ -42,7 +42,7 @@ pub enum Decision {
     NoPod,
     /// No policy selects the pod for this direction.
     Open,
-    /// Both sides are the same pod, or a pod and its node.
+    /// Both sides are the same pod, or a pod and its node where that is exempt.
     Near,
     /// A rule allows it.
     Allowed {

@@ -28,13 +28,18 @@
 //! # Rules
 //! - A pod that no policy selects for a direction is open in that direction. One that is selected may do what some rule of some policy allows.
 //! - Addresses and ports are those behind a Service: what is sent to a Service counts as sent to its endpoint.
-//! - A pod always reaches itself, and its node reaches it and is reached by it, so that probes work.
+//! - A pod always reaches itself, and its node always reaches it, so that probes work.
+//! - With [`Policies::restrict_egress_to_node`], which an [`Enforcer`] sets where its dataplane can, a pod's own node is an address like
+//!   any other, to be allowed by an `ipBlock`. Otherwise every pod reaches its node.
+//! - Cluster DNS and the ingress proxy, where they are processes of the nodes, are pods in `kube-system` to egress rules: see
+//!   [`Policies::set_endpoint_slice`].
 //! - Pods in the host's network are their node: policies do not select them, and no selector of pods matches them.
 //! - Connections that exist live on when policies change, if the kernel tracks connections; where Services are served it does.
 //! - A policy that is deleted with its namespace stays until the last pod there is gone.
 //! - A selector that makes no sense selects every pod of the policy's namespace, and as a peer nobody.
 //! - An address that a node reuses belongs to the pod that got it last.
 
+mod builtin;
 mod compile;
 mod driver;
 mod flow;

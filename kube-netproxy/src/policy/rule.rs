@@ -126,9 +126,12 @@ impl Rule {
         protocol: Protocol,
         port: u16,
     ) -> bool {
-        let known = |ports: &Vec<Port>| ports.iter().any(|wanted| wanted.is(receiver, protocol, port));
         self.peers.as_ref().is_none_or(|peers| peers.iter().any(|wanted| wanted.is(peer.0, peer.1)))
-            && self.ports.as_ref().is_none_or(known)
+            && self.allows_port(receiver, protocol, port)
+    }
+
+    pub(super) fn allows_port(&self, receiver: Option<&Member>, protocol: Protocol, port: u16) -> bool {
+        self.ports.as_ref().is_none_or(|ports| ports.iter().any(|wanted| wanted.is(receiver, protocol, port)))
     }
 }
 
@@ -161,7 +164,7 @@ impl Peer {
         Some(Self::Range { range: range.trunc(), except: except.iter().map(IpNet::trunc).collect() })
     }
 
-    fn is(&self, address: IpAddr, pod: Option<(&Member, &Labels)>) -> bool {
+    pub(super) fn is(&self, address: IpAddr, pod: Option<(&Member, &Labels)>) -> bool {
         match self {
             Self::Pods(peer) => pod.is_some_and(|(pod, namespace)| peer.matches(pod, namespace)),
             Self::Range { range, except } => {

@@ -11,7 +11,7 @@ use crate::Protocol;
 
 /// What the policies of a cluster mean for the pods of one node. A pod that is missing is open in that direction.
 ///
-/// Connections between a pod and itself or its node, and those that exist, are never anybody's business.
+/// Connections of a pod to itself, those from its node, and those that exist always pass.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PolicyRules {
@@ -19,6 +19,9 @@ pub struct PolicyRules {
     pub ingress: BTreeMap<IpAddr, Arc<[Allowance]>>,
     /// What a pod may send, by its address.
     pub egress: BTreeMap<IpAddr, Arc<[Allowance]>>,
+    /// Whether `egress` also holds for what a pod sends to its own node; see
+    /// [`Dataplane::honours_egress_to_node`](crate::Dataplane::honours_egress_to_node).
+    pub egress_to_node: bool,
     /// The addresses of each [`Peers::Group`].
     pub groups: BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
 }

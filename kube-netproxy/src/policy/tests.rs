@@ -194,3 +194,54 @@ fn pods_without_a_network_of_their_own_are_no_pods() {
         None
     );
 }
+
+/// Whether `shop/web` reaches these ports of its node: DNS, ingress, a Gateway, the API server.
+#[track_caller]
+fn check_node(egress: Value, expected: [bool; 4]) {
+    let mut world = world(&[policy("shop", "p", json!({"policyTypes": ["Egress"], "egress": egress}))]);
+    world.restrict_egress_to_node();
+    let labels = json!({"kubernetes.io/metadata.name": "kube-system"});
+    world.set_namespace(
+        &serde_json::from_value(json!({"metadata": {"name": "kube-system", "labels": labels}})).unwrap(),
+    );
+    for (namespace, service, ports) in [
+        ("kube-system", "kube-dns", json!([{"name": "dns-tcp", "port": 10053}])),
+        (
+            "kube-system",
+            "cluster-ingress",
+            json!([{"name": "http", "port": 8080}, {"name": "port-81-40000", "port": 40000}]),
+        ),
+        ("shop", "kube-dns", json!([{"name": "dns-tcp", "port": 6443}])),
+    ] {
+        let labels = json!({"kubernetes.io/service-name": service, "endpointslice.kubernetes.io/managed-by": "cluster"});
+        let slice = json!({"metadata": {"namespace": namespace, "name": service, "labels": labels},
+            "addressType": "IPv4", "endpoints": [{"addresses": ["192.168.0.1"]}], "ports": ports});
+        world.set_endpoint_slice(&serde_json::from_value(slice).unwrap());
+    }
+    let flows =
+        [10053, 8080, 40000, 6443].map(|port| Flow::tcp([10, 0, 0, 1].into(), [192, 168, 0, 1].into(), port));
+    assert_eq!(flows.map(|flow| world.decide(&flow).is_allowed()), expected);
+    assert_eq!(flows.map(|flow| world.rules_for("here").allows(&flow)), expected, "as compiled");
+}
+
+#[test]
+fn built_in_dns_and_ingress_are_pods_and_the_node_is_an_address() {
+    let system = json!({"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}});
+    let app = |name: &str| json!([{"namespaceSelector": system, "podSelector": {"matchLabels": {"k8s-app": name}}}]);
+    let block = |cidr: &str| json!([{"ipBlock": {"cidr": cidr}}]);
+    check_node(json!([]), [false; 4]);
+    check_node(json!([{}]), [true; 4]);
+    check_node(json!([{"to": app("kube-dns"), "ports": [{"port": 53}]}]), [true, false, false, false]);
+    check_node(json!([{"to": app("kube-dns"), "ports": [{"port": 53, "protocol": "UDP"}]}]), [false; 4]);
+    check_node(json!([{"to": app("kube-dns")}]), [true, false, false, false]);
+    check_node(json!([{"ports": [{"port": "dns-tcp"}, {"port": 81}]}]), [true, false, true, false]);
+    check_node(json!([{"to": app("ingress"), "ports": [{"port": 80}]}]), [false, true, false, false]);
+    check_node(json!([{"to": [{"namespaceSelector": {}}]}]), [true, true, true, false]);
+    check_node(json!([{"to": [{"podSelector": {}}]}]), [false; 4]);
+    check_node(json!([{"to": block("0.0.0.0/0"), "ports": [{"port": 53}]}]), [true, false, false, false]);
+    check_node(json!([{"to": block("10.0.0.0/8")}]), [false; 4]);
+    check_node(
+        json!([{"to": block("192.168.0.1/32"), "ports": [{"port": 6443}]}]),
+        [false, false, false, true],
+    );
+}

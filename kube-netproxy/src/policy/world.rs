@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 
+use super::builtin::{Builtin, NAMESPACE};
 use super::flow::{Decision, Flow, Verdict};
 use super::gate::NewPod;
 use super::member::Member;
@@ -30,11 +32,37 @@ pub struct Policies {
     addresses: HashMap<IpAddr, String>,
     /// Policies that are deleted, but whose namespace still has pods.
     retired: BTreeSet<Arc<str>>,
+    /// By the names of their EndpointSlices.
+    pub(super) builtins: BTreeMap<String, Builtin>,
+    pub(super) egress_to_node: bool,
 }
 
 static NO_LABELS: Labels = Labels::new();
 
 impl Policies {
+    /// From now on egress policies also hold for what a pod sends to its own node.
+    pub fn restrict_egress_to_node(&mut self) {
+        self.egress_to_node = true;
+    }
+
+    /// Takes in a new or changed EndpointSlice. Only those count that are in `kube-system`, managed by `cluster`, and of one of these:
+    ///
+    /// | Service | labels of the pod that it stands for | ports as policies name them |
+    /// |---|---|---|
+    /// | `kube-dns` | `k8s-app=kube-dns` | `dns`, `dns-tcp`: 53 |
+    /// | `cluster-ingress` | `k8s-app=ingress`, `app.kubernetes.io/name=ingress-nginx`, `app.kubernetes.io/component=controller` | `http`: 80, `https`: 443, those of Gateways |
+    pub fn set_endpoint_slice(&mut self, slice: &EndpointSlice) {
+        match Builtin::of(slice) {
+            Some(builtin) => _ = self.builtins.insert(key(&slice.metadata), builtin),
+            None => self.remove_endpoint_slice(&key(&slice.metadata)),
+        }
+    }
+
+    /// Forgets an EndpointSlice, by `namespace/name`.
+    pub fn remove_endpoint_slice(&mut self, name: &str) {
+        self.builtins.remove(name);
+    }
+
     /// Takes in a new or changed pod.
     pub fn set_pod(&mut self, pod: &Pod) {
         let name = key(&pod.metadata);
@@ -202,7 +230,8 @@ impl Policies {
         flow: &Flow,
     ) -> Decision {
         let Some((_, pod)) = pod else { return Decision::NoPod };
-        if flow.from == flow.to || pod.node_ips.contains(&address) {
+        let is_exempt = direction == Direction::Ingress || !self.egress_to_node;
+        if flow.from == flow.to || (is_exempt && pod.node_ips.contains(&address)) {
             return Decision::Near;
         }
         let selecting = self.selecting(pod, direction);
@@ -212,12 +241,27 @@ impl Policies {
         let other = other.map(|(_, pod)| (pod, self.labels_of(&pod.namespace)));
         let receiver = receiver.map(|(_, pod)| pod);
         for (policy, rules) in &selecting {
-            let allows = |rule: &Rule| rule.allows((address, other), receiver, flow.protocol, flow.port);
+            let allows = |rule: &Rule| {
+                rule.allows((address, other), receiver, flow.protocol, flow.port)
+                    || (direction == Direction::Egress && self.allows_builtin(rule, flow))
+            };
             if let Some(rule) = rules.iter().position(allows) {
                 return Decision::Allowed { policy: policy.name.clone(), rule };
             }
         }
         Decision::Denied { policies: selecting.iter().map(|(policy, _)| policy.name.clone()).collect() }
+    }
+
+    /// Whether a flow goes to built-in DNS or ingress, and an egress rule allows the pod that these stand for.
+    fn allows_builtin(&self, rule: &Rule, flow: &Flow) -> bool {
+        let there = self.builtins.values().filter(|builtin| builtin.addresses.contains(&flow.to));
+        let mut sockets =
+            there.flat_map(|builtin| builtin.sockets.iter().map(move |socket| (&builtin.pod, socket)));
+        sockets.any(|(pod, socket)| {
+            let peer = (flow.to, Some((pod, self.labels_of(NAMESPACE))));
+            (socket.protocol, socket.node_port) == (flow.protocol, flow.port)
+                && rule.allows(peer, Some(pod), flow.protocol, socket.pod_port)
+        })
     }
 }
 

@@ -244,6 +244,24 @@ async fn root_the_node_and_connections_that_exist_are_never_held_back() {
     }
 }
 
+#[tokio::test]
+async fn root_egress_policies_hold_for_the_node_when_they_are_told_to() {
+    let Some(network) = Network::new(2) else { return };
+    network.serve(8080);
+    network.node.run(|| [8081, 8082].map(|port| serve(9, port)));
+    let (dataplane, mut world) = (dataplane(&network.node), quiet(json!(["Ingress", "Egress"])));
+    dataplane.apply_policies(&world.rules_for("here")).await.expect("applied");
+    world.restrict_egress_to_node();
+    let rule = json!({"to": [{"ipBlock": {"cidr": "192.168.9.1/32"}}], "ports": [{"port": 8081}]});
+    let policy = json!({"metadata": {"name": "node", "namespace": "a"}, "spec": {"policyTypes": ["Egress"], "egress": [rule]}});
+    world.set_policy(&serde_json::from_value(policy).expect("a policy"));
+    dataplane.apply_policies(&world.rules_for("here")).await.expect("applied");
+    assert!(ask(&network.pods[0], "192.168.9.1:8081").is_ok(), "what is allowed");
+    assert!(ask(&network.pods[0], "192.168.9.1:8082").is_err(), "another port of the node");
+    assert!(ask(&network.node, "10.0.1.2:8080").is_ok(), "a probe");
+    assert!(ask(&network.client, "192.168.9.1:8082").is_ok(), "who is no pod");
+}
+
 /// Remembers the policies, and can be slow.
 #[derive(Debug, Default)]
 struct Notes {
