@@ -19,7 +19,7 @@ pub struct Config {
     pub static_pod_path: Option<PathBuf>,
     /// Time between two looks into that folder, beside those after the kernel has told of a change; default 20 s.
     pub file_check: Duration,
-    /// Directory for container logs, this agent's alone: it removes those of pods that it does not have. Default `/var/log/pods`.
+    /// Directory for container logs. The agent removes those of its own pods when these are gone. Default `/var/log/pods`.
     pub log_dir: PathBuf,
     /// Folder for a link to each container's log, where log collectors look: `/var/log/containers` on a usual node; default none.
     pub container_log_links: Option<PathBuf>,

@@ -53,6 +53,10 @@
 //! mount says. In volumes that containers write to, the agent believes no name, link or file type, and
 //! [`Config::root_dir`] is closed to other users of the machine.
 //!
+//! # What an agent removes
+//! Only what it has made: it notes its pods in `owners/` of [`Config::root_dir`]. Directories, logs and (in a runtime that is
+//! [shared](seam::Isolation::shared)) sandboxes of another kubelet stay, and so do its sockets.
+//!
 //! # Static pods
 //! Manifests in [`Config::static_pod_path`] and pods of [`Agent::with_static_pods`] run with or without an API server, which shows each
 //! by a mirror. A changed file replaces its pods, and a removed one ends them; one that makes no sense leaves them as they were,
@@ -107,7 +111,7 @@
 //! - `testing` (feature): what every implementation of a seam has to pass, with a network and a driver in
 //!   memory.
 //! - `stats` says what the node, its pods and their containers use, and `metrics` what the agent does.
-//! - `node` keeps the Node object and its Lease; `events` tells `kubectl describe`; `files` writes state
+//! - `node` keeps the Node object and its Lease; `ledger` notes which pods are this agent's; `events` tells `kubectl describe`; `files` writes state
 //!   whole; `rpc` speaks gRPC on sockets.
 
 pub mod adapter;
@@ -124,6 +128,7 @@ mod files;
 pub mod identity;
 pub mod image;
 mod kernel;
+mod ledger;
 pub mod log;
 mod metrics;
 pub mod network;

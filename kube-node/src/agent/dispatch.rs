@@ -1,5 +1,6 @@
 //! Which pod goes to which worker.
 
+mod audit;
 mod resizing;
 mod unreadable;
 mod waiting;
@@ -18,20 +19,18 @@ use tokio::{
 use super::{
     PodTable,
     allocations::Allocations,
-    logs,
     manifest::Statics,
     mirrors::{Mirrors, name_of},
 };
 use crate::{
-    Result,
+    ledger::Uids,
     pod::{
         kept::Kept,
-        mirror::{is_mirror, is_static, with_status_of, without_source},
-        names,
+        mirror::{is_mirror, is_static, static_uid, with_status_of, without_source},
         observed::Ending,
         phase::is_over,
     },
-    seam::{ContainerFilter, RuntimeEvent, RuntimeEventKind, SandboxFilter},
+    seam::{RuntimeEvent, RuntimeEventKind},
     worker::{Admission, Context, Latest, News, Stage, serve},
 };
 
@@ -66,6 +65,10 @@ pub(super) struct Dispatcher {
     statics: Statics,
     mirrors: Mirrors,
     allocations: Allocations,
+    /// Until the first audit, [`Survey::unclaimed`](crate::ledger::Survey::unclaimed).
+    unclaimed: Option<Uids>,
+    /// Static pods that mirrors have shown to be this node's, until the first audit.
+    mirrored: Uids,
 }
 
 fn uid_of(pod: &Pod) -> String {
@@ -73,7 +76,7 @@ fn uid_of(pod: &Pod) -> String {
 }
 
 impl Dispatcher {
-    pub(super) fn new(context: Arc<Context>, table: PodTable, mirrors: Mirrors) -> Self {
+    pub(super) fn new(context: Arc<Context>, table: PodTable, mirrors: Mirrors, unclaimed: Uids) -> Self {
         let (workers, tasks, statics) = (HashMap::new(), JoinSet::new(), Statics::new());
         let (unreadable, allocations) = (BTreeSet::new(), Allocations::default());
         Self {
@@ -88,6 +91,8 @@ impl Dispatcher {
             statics,
             mirrors,
             allocations,
+            unclaimed: Some(unclaimed),
+            mirrored: Uids::new(),
         }
     }
 
@@ -149,6 +154,7 @@ impl Dispatcher {
             listing.insert(uid.clone());
         }
         if is_mirror(&pod) {
+            self.mirrored.extend(static_uid(&pod).filter(|_| self.unclaimed.is_some()).map(str::to_owned));
             self.mirrors.show(pod.clone());
             return self.mirrored(&pod);
         }
@@ -253,54 +259,4 @@ impl Dispatcher {
     pub(super) async fn finish(mut self) {
         self.tasks.shutdown().await;
     }
-
-    /// Gives everything of the runtime that no pod owns to workers that clean up.
-    pub(super) async fn audit(&mut self) -> Result<()> {
-        let (runtime, began) = (Arc::clone(&self.context.runtime), tokio::time::Instant::now());
-        let mut strays: HashMap<String, Pod> = HashMap::new();
-        for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
-            strays.insert(
-                sandbox.pod.uid.clone(),
-                stray(&sandbox.pod.namespace, &sandbox.pod.name, &sandbox.pod.uid),
-            );
-        }
-        for c in runtime.containers(&ContainerFilter::default()).await? {
-            let word = |key| c.labels.get(key).cloned().unwrap_or_default();
-            let uid = word(names::POD_UID);
-            strays
-                .entry(uid.clone())
-                .or_insert_with(|| stray(&word(names::POD_NAMESPACE), &word(names::POD_NAME), &uid));
-        }
-        for uid in self.context.volumes.known_pods().await {
-            strays.entry(uid.clone()).or_insert_with(|| stray("", "", &uid));
-        }
-        let exists = |uid: &str| {
-            self.workers.contains_key(uid) || strays.contains_key(uid) || self.unreadable.contains(uid)
-        };
-        logs::remove_orphans(&self.context.config, exists).await;
-        self.context.metrics.relisted(began, exists);
-        self.context.devices.retain(exists);
-        self.context.claims.retain(exists);
-        for (uid, pod) in strays {
-            if !uid.is_empty() && !self.workers.contains_key(&uid) && !self.unreadable.contains(&uid) {
-                tracing::info!(uid, "cleaning up after a pod that does not exist any more");
-                let gone = Latest::Gone(self.context.clock.now());
-                self.spawn(&uid, &Arc::new(pod), gone);
-            }
-        }
-        self.serve_waiting();
-        Ok(())
-    }
-}
-
-/// A pod of which only the name is known.
-fn stray(namespace: &str, name: &str, uid: &str) -> Pod {
-    let mut pod = Pod::default();
-    pod.metadata.namespace = Some(namespace.to_owned());
-    pod.metadata.name = Some(name.to_owned());
-    pod.metadata.uid = Some(uid.to_owned());
-    // It is over: nothing of it may be refused or reported.
-    pod.metadata.deletion_grace_period_seconds = Some(1);
-    pod.status = Some(Default::default());
-    pod
 }

@@ -9,6 +9,7 @@ mod machine_end;
 mod manifest;
 mod mirrors;
 mod run;
+mod sockets;
 #[cfg(test)]
 pub(crate) mod tests;
 mod view;

@@ -20,6 +20,7 @@ use super::{
     machine_end::MachineEnd,
     manifest::{self, Manifests, Statics},
     mirrors::Mirrors,
+    sockets,
 };
 use crate::{
     Clock, Result,
@@ -28,6 +29,7 @@ use crate::{
     devices::Devices,
     events::Recorder,
     metrics::Metrics,
+    ledger::Ledger,
     node::{Heartbeat, Machine},
     objects::Objects,
     packed::Model,
@@ -71,6 +73,7 @@ struct Shared {
     pressures: watch::Receiver<[bool; 3]>,
     devices: Arc<Devices>,
     closing: watch::Receiver<bool>,
+    ledger: Ledger,
 }
 
 impl std::fmt::Debug for Agent {
@@ -168,7 +171,8 @@ impl Agent {
         };
         let pods = async {
             let Some(name) = shutdown.run_until_cancelled(self.runtime_name()).await else { return };
-            let shared = Shared { pressures: pressed, devices: Arc::clone(&devices), closing };
+            let (ledger, unclaimed) = Ledger::open(&self.config, &name).await;
+            let shared = Shared { pressures: pressed, devices: Arc::clone(&devices), closing, ledger };
             let context = Arc::new(self.context(&machine, events, name, shared, &shutdown).await);
             let collector = Collector {
                 runtime: Arc::clone(&self.runtime),
@@ -178,7 +182,7 @@ impl Agent {
                 seen: BTreeMap::new(),
             };
             let (table, mirrors) = (self.table.clone(), Mirrors::default());
-            let dispatcher = Dispatcher::new(Arc::clone(&context), table, mirrors.clone());
+            let dispatcher = Dispatcher::new(Arc::clone(&context), table, mirrors.clone(), unclaimed);
             let unstaging = context.volumes.unstage_unused(self.config.relist, shutdown.clone());
             let node = &self.config.node_name;
             let mirroring = mirrors.keep(&self.client, node, &context.events);
@@ -202,7 +206,7 @@ impl Agent {
 
     /// Lets those register that have devices, where containers are real, and tells who has them. Does not return.
     async fn serve_devices(&self, devices: &Arc<Devices>) {
-        if self.config.files == Files::Skip {
+        if self.config.files == Files::Skip || sockets::are_taken(&self.config.root_dir).await {
             std::future::pending::<()>().await;
         }
         let root = &self.config.root_dir;
@@ -276,7 +280,7 @@ impl Agent {
         machine: &Machine,
         events: Recorder,
         name: String,
-        Shared { pressures, devices, closing }: Shared,
+        Shared { pressures, devices, closing, ledger }: Shared,
         shutdown: &CancellationToken,
     ) -> Context {
         let objects = Objects::new(self.client.clone(), &self.config.node_name, shutdown.clone());
@@ -304,6 +308,7 @@ impl Agent {
             metrics: self.metrics.clone(),
             model: Model::default(),
             claims: Arc::clone(&self.claims),
+            ledger,
             config: Arc::clone(&self.config),
         }
     }

@@ -50,7 +50,9 @@ mod tests {
     use super::*;
     use crate::pod::spec::containers;
 
-    const ALL: Isolation = Isolation { seccomp: true, apparmor: true, handlers: true };
+    fn all() -> Isolation {
+        Isolation { seccomp: true, apparmor: true, handlers: true, ..Isolation::default() }
+    }
 
     fn pod(spec: &Value) -> Pod {
         serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap()
@@ -62,12 +64,12 @@ mod tests {
         for (host_users, handler, given, expected) in [
             (None, "", none, ""),
             (Some(true), "", none, ""),
-            (None, "gvisor", ALL, ""),
+            (None, "gvisor", all(), ""),
             (None, "gvisor", none, "RuntimeHandler \"gvisor\" not supported"),
             (
                 Some(false),
                 "",
-                ALL,
+                all(),
                 "can't set `spec.hostUsers: false`, runtime does not support user namespaces",
             ),
         ] {
@@ -82,7 +84,7 @@ mod tests {
             (Value::Null, SecurityProfile::Unconfined, false, Isolation::default(), ""),
             (Value::Null, SecurityProfile::RuntimeDefault, true, Isolation::default(), ""),
             (Value::Null, SecurityProfile::RuntimeDefault, false, Isolation::default(), "seccomp"),
-            (json!({"type": "RuntimeDefault"}), SecurityProfile::RuntimeDefault, false, ALL, ""),
+            (json!({"type": "RuntimeDefault"}), SecurityProfile::RuntimeDefault, false, all(), ""),
             (
                 json!({"type": "RuntimeDefault"}),
                 SecurityProfile::Unconfined,

@@ -40,6 +40,11 @@ pub(crate) fn is_mirror(pod: &Pod) -> bool {
     annotation(pod, MIRROR).is_some()
 }
 
+/// The uid of the static pod that a mirror shows.
+pub(crate) fn static_uid(mirror: &Pod) -> Option<&str> {
+    annotation(mirror, MIRROR)
+}
+
 /// A pod as the API server has it, without what would make it look like a static one.
 pub(crate) fn without_source(mut pod: Pod) -> Pod {
     if is_static(&pod)

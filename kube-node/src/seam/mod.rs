@@ -15,6 +15,7 @@
 mod container;
 mod event;
 mod image;
+mod isolation;
 mod network;
 mod runtime;
 mod sandbox;
@@ -31,8 +32,9 @@ pub use container::{
 };
 pub use event::{RuntimeEvent, RuntimeEventKind};
 pub use image::{FsUsage, ImageService, ImageStatus, RegistryAuth};
+pub use isolation::Isolation;
 pub use network::{Bandwidth, NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork};
-pub use runtime::{Isolation, Runtime, RuntimeInfo};
+pub use runtime::{Runtime, RuntimeInfo};
 pub use sandbox::{
     DnsConfig, NamespaceMode, Namespaces, PodRef, PortMapping, Protocol, SandboxConfig, SandboxFilter,
     SandboxId, SandboxLinux, SandboxState, SandboxStatus, SecurityProfile,

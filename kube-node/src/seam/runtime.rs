@@ -7,8 +7,8 @@ use futures::stream::BoxStream;
 
 use super::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, DuplexStream, ExecOutput,
-    ExecRequest, ExecSession, ImageService, NodeStats, Resources, RuntimeEvent, SandboxConfig, SandboxFilter,
-    SandboxId, SandboxStatus,
+    ExecRequest, ExecSession, ImageService, Isolation, NodeStats, Resources, RuntimeEvent, SandboxConfig,
+    SandboxFilter, SandboxId, SandboxStatus,
 };
 use crate::Result;
 
@@ -151,18 +151,4 @@ pub struct RuntimeInfo {
     pub reason: String,
     /// One sentence for what is not ready.
     pub message: String,
-}
-
-/// Isolation that a runtime gives to pods that ask for it. Start from the default, which is none, and set what holds.
-///
-/// User namespaces are not among it: the agent refuses every pod with `hostUsers: false`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub struct Isolation {
-    /// [`ContainerSecurity::seccomp`](super::ContainerSecurity::seccomp) is applied; a profile that cannot be fails the container.
-    pub seccomp: bool,
-    /// [`ContainerSecurity::apparmor`](super::ContainerSecurity::apparmor) is applied; a profile that cannot be fails the container.
-    pub apparmor: bool,
-    /// [`SandboxConfig::runtime_handler`] decides what runs the pod; an unknown one is [`Error::Invalid`](crate::Error::Invalid).
-    pub handlers: bool,
 }

@@ -64,7 +64,7 @@ impl PodDirs {
 }
 
 /// Makes a directory of the agent's own, with those above it. Others do not get in.
-pub(super) fn make(path: &Path) -> io::Result<()> {
+pub(crate) fn make(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o750).create(path)
 }
 

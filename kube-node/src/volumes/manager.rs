@@ -218,16 +218,4 @@ impl VolumeManager {
         }
         shutdown.run_until_cancelled(self.drivers.unstage_unused(every)).await;
     }
-
-    /// Uids of the pods that have a directory on this node.
-    pub(crate) async fn known_pods(&self) -> Vec<String> {
-        let mut found = Vec::new();
-        let Ok(mut entries) = tokio::fs::read_dir(self.config.root_dir.join("pods")).await else {
-            return found;
-        };
-        while let Ok(Some(entry)) = entries.next_entry().await {
-            found.extend(entry.file_name().into_string());
-        }
-        found
-    }
 }

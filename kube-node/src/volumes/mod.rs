@@ -41,7 +41,7 @@ mod work;
 pub(crate) use attached::Attached;
 pub(crate) use claim::claim_name;
 pub(crate) use collect::{references, shows_pod};
-pub(crate) use dirs::{PodDirs, keep_private};
+pub(crate) use dirs::{PodDirs, keep_private, make as make_private};
 pub(crate) use files::open_shared;
 pub(crate) use locks::Locks;
 pub(crate) use manager::{Mounted, VolumeManager};

@@ -16,6 +16,7 @@ use crate::{
     events::Recorder,
     kernel::{self, Version},
     network::resolv,
+    ledger::Ledger,
     objects::Objects,
     packed::Model,
     pod::{
@@ -85,6 +86,7 @@ pub(crate) struct Context {
     pub(crate) metrics: crate::metrics::Metrics,
     pub(crate) model: Model,
     pub(crate) claims: Arc<Claims>,
+    pub(crate) ledger: Ledger,
 }
 
 impl Context {

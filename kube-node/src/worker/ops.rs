@@ -68,6 +68,8 @@ impl Subject {
         if !runtime_handler.is_empty() {
             config.annotations.insert(names::RUNTIME_HANDLER.to_owned(), runtime_handler.clone());
         }
+        let root = context.config.root_dir.to_string_lossy().into_owned();
+        config.annotations.insert(names::AGENT_ROOT.to_owned(), root);
         Ok(SandboxConfig { runtime_handler, ..config })
     }
 
@@ -161,7 +163,11 @@ pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
 
 async fn mount(subject: &Subject) -> Result<Mounted> {
     let fields = subject.context.fields(subject.ips());
-    let mounted = subject.context.volumes.mount(&subject.pod, fields).await;
+    // Before anything of the pod is on disk.
+    let mounted = match subject.context.ledger.claim([pod_ref(&subject.pod).uid].into()).await {
+        Ok(()) => subject.context.volumes.mount(&subject.pod, fields).await,
+        Err(error) => Err(error),
+    };
     if let Err(error) = &mounted {
         subject.warn("FailedMount", error.to_string());
     }

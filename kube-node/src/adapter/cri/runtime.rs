@@ -192,7 +192,7 @@ impl Runtime for CriRuntime {
 
     /// What the protocol carries; runtimes refuse what they cannot do.
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        Ok(Isolation { seccomp: true, apparmor: true, handlers: true })
+        Ok(Isolation { seccomp: true, apparmor: true, handlers: true, shared: true })
     }
 
     /// A runtime that is too old for them (containerd before 1.7) leaves them out without a word.

@@ -31,10 +31,7 @@ async fn a_log_that_has_grown_too_long_is_rotated() {
 async fn logs_go_with_their_pod() {
     let (cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
     let (root_dir, log_dir) = (folder.path().join("root"), folder.path().join("logs"));
-    let left = log_dir.join("default_old_uid-old/c");
-    std::fs::create_dir_all(&left).expect("a folder");
-    std::fs::write(left.join("0.log"), "of an earlier agent").expect("a log");
-    std::fs::create_dir(log_dir.join("somebody-elses")).expect("a folder");
+    std::fs::create_dir_all(log_dir.join("somebody-elses")).expect("a folder");
     let script = |run_for| Script { logs: vec!["hello".to_owned()], run_for, ..Script::default() };
     cluster.runtime.script("web", script(None));
     cluster.runtime.script("job", script(Some(Duration::from_secs(1))));

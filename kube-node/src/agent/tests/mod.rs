@@ -7,6 +7,7 @@ mod isolation;
 mod logs;
 mod machine_end;
 mod malformed;
+mod ownership;
 mod panics;
 mod replacing;
 mod resizing;

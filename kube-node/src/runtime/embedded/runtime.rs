@@ -361,7 +361,7 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        Ok(Isolation { seccomp: true, apparmor: false, handlers: true })
+        Ok(Isolation { seccomp: true, apparmor: false, handlers: true, ..Isolation::default() })
     }
 
     fn knows_cdi(&self) -> bool {

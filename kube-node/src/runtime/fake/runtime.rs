@@ -348,7 +348,7 @@ impl Runtime for FakeRuntime {
 
     /// All of it: what runs nothing keeps every promise about what runs.
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        Ok(Isolation { seccomp: true, apparmor: true, handlers: true })
+        Ok(Isolation { seccomp: true, apparmor: true, handlers: true, ..Isolation::default() })
     }
 
     fn knows_cdi(&self) -> bool {
