@@ -23,6 +23,7 @@ pub mod kubeconfig;
 pub mod machine;
 pub mod node_identity;
 pub mod node_role;
+pub mod pod_validation;
 pub mod programs;
 pub mod progress;
 pub mod reach;

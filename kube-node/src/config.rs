@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
-use k8s_openapi::api::core::v1::Taint;
+use k8s_openapi::api::core::v1::{Pod, Taint};
 
 use crate::{Error, EvictionHard, EvictionSoft, Result, ShutdownGrace, pod::sysctl::check_pattern};
 
@@ -17,6 +17,9 @@ pub struct Config {
     /// Folder of static pods: manifests (YAML or JSON) of pods that run here whatever the API server says; default none. Hidden files and what
     /// editors leave beside a manifest (`web.yaml~`, `web.yaml.bak`) are none.
     pub static_pod_path: Option<PathBuf>,
+    /// What else a pod of that folder has to pass, for a program that has the API server's own validation; default none. Quantities, names, ports,
+    /// enumerations and references to API objects are always checked.
+    pub static_pod_validator: Option<PodValidator>,
     /// Time between two looks into that folder, beside those after the kernel has told of a change; default 20 s.
     pub file_check: Duration,
     /// Directory for container logs. The agent removes those of its own pods when these are gone. Default `/var/log/pods`.
@@ -98,6 +101,9 @@ pub struct Config {
     pub seed: u64,
 }
 
+/// Says what is wrong with a static pod; the text becomes an event of the node.
+pub type PodValidator = fn(&Pod) -> std::result::Result<(), String>;
+
 /// Whether the agent writes files for pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Files {
@@ -124,6 +130,7 @@ impl Default for Config {
             node_name: "localhost".to_owned(),
             root_dir: PathBuf::from("/var/lib/kubelet"),
             static_pod_path: None,
+            static_pod_validator: None,
             file_check: Duration::from_secs(20),
             log_dir: PathBuf::from("/var/log/pods"),
             container_log_links: None,

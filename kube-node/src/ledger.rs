@@ -126,8 +126,7 @@ impl Folders {
         if self.own.join(SETTLED).exists() {
             return Uids::new();
         }
-        let agents = subfolders(&self.owners)
-            .flat_map(|runtime| subfolders(&runtime));
+        let agents = subfolders(&self.owners).flat_map(|runtime| subfolders(&runtime));
         let noted: Uids = agents.flat_map(|agent| names(&agent)).collect();
         let there = names(&self.pods).into_iter().chain(self.logs().into_iter().map(|(uid, _)| uid));
         there.filter(|uid| !noted.contains(uid)).collect()

@@ -59,7 +59,7 @@
 //!
 //! # Static pods
 //! Manifests in [`Config::static_pod_path`] and pods of [`Agent::with_static_pods`] run with or without an API server, which shows each
-//! by a mirror. A changed file replaces its pods, and a removed one ends them; one that makes no sense leaves them as they were,
+//! by a mirror. A changed file replaces its pods, and a removed one ends them; one that is invalid leaves them as they were,
 //! and the node's events say why. Deleting a mirror ends nothing.
 //!
 //! # What a pod has
@@ -152,7 +152,7 @@ mod volumes;
 mod worker;
 
 pub use agent::{Agent, ShutdownGrace, ShutdownSwitch};
-pub use config::{Capacity, Config, Files};
+pub use config::{Capacity, Config, Files, PodValidator};
 pub use error::{Error, Result};
 pub use kube_ctrl_informer::Clock;
 pub use node::{EvictionHard, EvictionSoft};

@@ -123,7 +123,11 @@ impl Mirrors {
         let Error::Api(source) = error else { return };
         let kube::Error::Api(status) = &**source else { return };
         let text = format!("static pod {}/{} runs and is not shown: {}", name.0, name.1, status.message);
-        if !matches!(status.code, 403 | 422) || self.state.lock().refused.get(&name) == Some(&text) {
+        // The node itself is not found until it has registered.
+        let no_namespace = status.code == 404 && status.message.starts_with("namespaces ");
+        if !(no_namespace || matches!(status.code, 400 | 403 | 422))
+            || self.state.lock().refused.get(&name) == Some(&text)
+        {
             return;
         }
         self.state.lock().refused.insert(name, text.clone());

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use examples::state_dir::StateDir;
-use examples::{Allocator, Failure, demo, roles};
+use examples::{Allocator, Failure, demo, pod_validation, roles};
 use flags::Flags;
 use kube_node::adapter::logind::Logind;
 use kube_node::{Agent, Clock, Settings};
@@ -29,7 +29,8 @@ fn main() -> ExitCode {
         Err(error) => return examples::stock_flags::ended(&error),
     };
     roles::main_logging(flags.level(), |shutdown| async move {
-        let settings = flags.settings()?;
+        let mut settings = flags.settings()?;
+        settings.agent.static_pod_validator = Some(pod_validation::validate);
         for (field, reason) in settings.ignored() {
             tracing::warn!("{field} has no effect: {reason}");
         }

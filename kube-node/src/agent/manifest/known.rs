@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Statics, pod, texts::Texts};
-use crate::{agent::mirrors::name_of, pod::mirror};
+use crate::{PodValidator, agent::mirrors::name_of, pod::mirror};
 
 /// A file.
 #[derive(Debug, Default)]
@@ -27,7 +27,13 @@ pub(in crate::agent) struct Known(BTreeMap<PathBuf, File>);
 
 impl Known {
     /// These are the files now. Answers what is newly wrong with them.
-    pub(super) fn take(&mut self, texts: Texts, node: &str, now: Timestamp) -> Vec<String> {
+    pub(super) fn take(
+        &mut self,
+        texts: Texts,
+        node: &str,
+        now: Timestamp,
+        validator: Option<PodValidator>,
+    ) -> Vec<String> {
         self.0.retain(|path, _| texts.contains_key(path));
         let (mut news, mut names) = (Vec::new(), BTreeMap::new());
         for (path, text) in texts {
@@ -36,7 +42,7 @@ impl Known {
             let read = match text {
                 // Nobody has written it yet.
                 Ok(text) if text.trim().is_empty() => Ok(None),
-                text => text.and_then(|text| pod::read(&text, &shown, node)).map(Some),
+                text => text.and_then(|text| validated(pod::read(&text, &shown, node)?, validator)).map(Some),
             };
             let mut trouble = read.as_ref().err().cloned();
             if let Ok(Some(pods)) = read {
@@ -67,6 +73,11 @@ impl Known {
         }
         all
     }
+}
+
+fn validated(pods: Vec<Pod>, validator: Option<PodValidator>) -> Result<Vec<Pod>, String> {
+    validator.map_or(Ok(()), |validate| pods.iter().try_for_each(validate))?;
+    Ok(pods)
 }
 
 /// The pod as it is known already, or as one that is seen for the first time.

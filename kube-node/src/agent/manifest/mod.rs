@@ -8,6 +8,7 @@ mod pod;
 #[cfg(test)]
 mod tests;
 mod texts;
+mod validate;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
@@ -114,7 +115,10 @@ impl Manifests {
 
     fn take(&mut self, texts: Option<Texts>) -> Statics {
         let (node, now) = (&self.config.node_name, self.clock.now());
-        for trouble in texts.map(|texts| self.known.take(texts, node, now)).unwrap_or_default() {
+        for trouble in texts
+            .map(|texts| self.known.take(texts, node, now, self.config.static_pod_validator))
+            .unwrap_or_default()
+        {
             tracing::warn!(trouble, "no static pod");
             self.events.node(node, Level::Warning, "InvalidStaticPod", trouble);
         }

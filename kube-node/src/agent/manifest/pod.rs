@@ -1,11 +1,10 @@
 //! From a manifest to a pod of this node. Pure.
 
-use std::collections::BTreeSet;
-
-use k8s_openapi::api::core::v1::{Pod, PodSpec, Toleration};
+use k8s_openapi::api::core::v1::{Pod, Toleration};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
+use super::validate::check;
 use crate::{Error, Result, pod::mirror};
 
 /// The pods that a file (YAML or JSON) describes: one a document, or the items of a list.
@@ -46,7 +45,7 @@ fn decode(object: &Value) -> Result<Pod, String> {
 /// The pod with what upstream's kubelet adds: the node in its name, an uid that changes with its content, and that it is never evicted by a
 /// taint.
 fn finish(mut pod: Pod, source: &str, place: &str, node: &str) -> Result<Pod, String> {
-    check(&pod)?;
+    check(&serde_json::to_value(&pod).map_err(|error| error.to_string())?)?;
     let (Some(spec), Some(name)) = (&mut pod.spec, &pod.metadata.name) else {
         return Err("a pod needs a name and a spec".to_owned());
     };
@@ -76,42 +75,4 @@ fn finish(mut pod: Pod, source: &str, place: &str, node: &str) -> Result<Pod, St
     // Not the one that a manifest may have from `kubectl get -o yaml`: changed, it is another pod.
     pod.metadata.uid = Some(hash);
     Ok(pod)
-}
-
-/// Refuses what no API server would take, as far as this node would stumble over it.
-fn check(pod: &Pod) -> Result<(), String> {
-    let (meta, spec) = (&pod.metadata, pod.spec.as_ref().ok_or("spec: Required value")?);
-    let name = meta.name.as_deref().filter(|name| !name.is_empty()).ok_or("metadata.name: Required value")?;
-    for (field, name) in [("name", name), ("namespace", meta.namespace.as_deref().unwrap_or("default"))] {
-        if !is_name(name) {
-            return Err(format!("metadata.{field}: Invalid value: {name:?}"));
-        }
-    }
-    check_containers(spec)
-}
-
-fn check_containers(spec: &PodSpec) -> Result<(), String> {
-    if spec.containers.is_empty() {
-        return Err("spec.containers: Required value".to_owned());
-    }
-    let mut names = BTreeSet::new();
-    for container in spec.init_containers.iter().flatten().chain(&spec.containers) {
-        let name = &container.name;
-        if !is_name(name) || !names.insert(name) {
-            return Err(format!("spec.containers: Invalid value: {name:?} as a name"));
-        }
-        if container.image.as_deref().unwrap_or_default().is_empty() {
-            return Err(format!("spec.containers: Required value: an image for {name:?}"));
-        }
-    }
-    Ok(())
-}
-
-/// Whether names of objects may look like this.
-fn is_name(text: &str) -> bool {
-    let is_inner = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let ends = text.bytes().next().zip(text.bytes().last());
-    text.len() <= 253
-        && ends.is_some_and(|(first, last)| is_inner(first) && is_inner(last))
-        && text.bytes().all(|c| is_inner(c) || c == b'-' || c == b'.')
 }

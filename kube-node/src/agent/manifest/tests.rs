@@ -77,6 +77,70 @@ fn what_is_no_pod_is_refused_with_its_reason() {
 }
 
 #[test]
+fn what_the_node_would_misread_is_refused_with_its_field() {
+    for (container, spec, expected) in [
+        (
+            "resources: {limits: {memory: 100MB}}",
+            "",
+            "spec.containers[0].resources.limits[memory]: Invalid value: \"100MB\"",
+        ),
+        ("resources: {requests: {cpu: -1}}", "", "must be greater than or equal to 0"),
+        ("resources: {limits: {mem: 1Gi}}", "", "must be a standard resource"),
+        (
+            "resources: {limits: {cpu: 1}, requests: {cpu: 1001m}}",
+            "",
+            "must be less than or equal to cpu limit",
+        ),
+        ("", "resources: {limits: {cpu: two}}", "spec.resources.limits[cpu]"),
+        ("", "overhead: {memory: 1gb}", "spec.overhead[memory]"),
+        ("", "volumes: [{name: d, emptyDir: {sizeLimit: 1GB}}]", "spec.volumes[0].emptyDir.sizeLimit"),
+        ("", "volumes: [{name: ../d, emptyDir: {}}]", "spec.volumes: Invalid value"),
+        ("volumeMounts: [{name: d, mountPath: /d}]", "", "Not found: \"d\""),
+        ("", "restartPolicy: never", "spec.restartPolicy: Unsupported value: \"never\""),
+        ("", "securityContext: {supplementalGroupsPolicy: strict}", "Unsupported value"),
+        (
+            "securityContext: {appArmorProfile: {type: localhost}}",
+            "",
+            "appArmorProfile.type: Unsupported value",
+        ),
+        ("securityContext: {runAsUser: -1}", "", "runAsUser: Invalid value: -1"),
+        ("ports: [{containerPort: 80, hostPort: 70000}]", "", "hostPort: Invalid value: 70000"),
+        ("envFrom: [{secretRef: {name: s}}]", "", "static pods may not reference secrets"),
+        ("", "serviceAccountName: default", "static pods may not reference serviceaccounts"),
+        ("", "ephemeralContainers: [{name: e}]", "Forbidden"),
+        (
+            "resources: {limits: {cpu: 0.5, memory: 1e9, example.com/gpu: 1}}",
+            "nodeSelector: {secret: a, protocol: b}",
+            "",
+        ),
+    ] {
+        let text = format!(
+            "metadata: {{name: x}}\nspec:\n  {spec}\n  containers:\n  - name: c\n    image: i\n    {container}"
+        );
+        let error = read(&text).err().unwrap_or_default();
+        assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{text}: {error}");
+    }
+}
+
+#[test]
+fn a_pod_that_the_validator_refuses_does_not_replace_the_one_before() {
+    let mut known = Known::default();
+    let validator: crate::PodValidator =
+        |pod| match pod.metadata.labels.iter().flatten().any(|(_, value)| value == "a b") {
+            true => Err("no label value".to_owned()),
+            false => Ok(()),
+        };
+    let mut take = |text: String| {
+        let news =
+            known.take(Texts::from([("a".into(), Ok(text))]), "n", Timestamp::UNIX_EPOCH, Some(validator));
+        (news, known.pods())
+    };
+    let (_, before) = take(WEB.to_owned());
+    assert_eq!(before.len(), 1);
+    assert_eq!(take(WEB.replace("app: web", "app: a b")), (vec!["a: no label value".to_owned()], before));
+}
+
+#[test]
 fn files_are_read_as_people_save_them() {
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
@@ -111,7 +175,7 @@ fn follow(versions: &[&[(&str, &str)]]) -> Vec<(Vec<String>, Vec<String>)> {
     let version = |files: &&[(&str, &str)]| {
         let texts: Texts =
             files.iter().map(|(path, text)| (Path::new(path).into(), Ok((*text).to_owned()))).collect();
-        let news = known.take(texts, "n", Timestamp::UNIX_EPOCH);
+        let news = known.take(texts, "n", Timestamp::UNIX_EPOCH, None);
         let image = |pod: &Pod| pod.spec.as_ref().and_then(|spec| spec.containers[0].image.clone());
         let pods = known.pods();
         let pods = pods.iter().map(|((_, name), pod)| format!("{name} {}", image(pod).unwrap_or_default()));
@@ -156,7 +220,7 @@ fn a_pod_keeps_the_time_at_which_it_was_seen_first() {
     let mut known = Known::default();
     let mut seen = |second: i64| {
         let texts = Texts::from([("a".into(), Ok(WEB.to_owned()))]);
-        known.take(texts, "n", Timestamp::from_second(second).unwrap());
+        known.take(texts, "n", Timestamp::from_second(second).unwrap(), None);
         known.pods().values().map(|pod| pod.metadata.annotations.clone()).collect::<Vec<_>>()
     };
     let first = seen(1);

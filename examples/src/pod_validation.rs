@@ -1,0 +1,37 @@
+//! The API server's own validation for static pods, which never pass one.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube_api::kinds::Kinds;
+
+/// A [`kube_node::PodValidator`]: refuses what the API server would, before admission.
+///
+/// # Errors
+/// The field errors, in the API server's words.
+pub fn validate(pod: &Pod) -> Result<(), String> {
+    let kind = Kinds::builtin().find("", "v1", "pods").ok_or("pods are no built-in kind")?;
+    let mut object = serde_json::to_value(pod).map_err(|error| error.to_string())?;
+    kind.default(&mut object);
+    kind.prepare_create(&mut object);
+    let errors: Vec<String> = kind.validate(&object).iter().map(ToString::to_string).collect();
+    if errors.is_empty() { Ok(()) } else { Err(errors.join(", ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    fn check(probe: &Value) -> Result<(), String> {
+        let container =
+            json!({"name": "c", "image": "i", "livenessProbe": probe, "ports": [{"containerPort": 80}]});
+        let spec = json!({"hostNetwork": true, "containers": [container]});
+        let pod = json!({"metadata": {"name": "a-n1", "namespace": "default", "deletionGracePeriodSeconds": 30}, "spec": spec});
+        super::validate(&serde_json::from_value(pod).expect("a pod"))
+    }
+
+    #[test]
+    fn a_pod_is_validated_with_its_defaults() {
+        assert_eq!(check(&json!({"httpGet": {"port": 80}})), Ok(()));
+        let error = check(&json!({"periodSeconds": 1})).expect_err("no handler");
+        assert!(error.starts_with("spec.containers[0].livenessProbe: Required value"), "{error}");
+    }
+}
