@@ -63,8 +63,21 @@ pub struct Config {
     pub max_pods: u32,
     /// What the machine has; default: what `/proc` says.
     pub capacity: Option<Capacity>,
-    /// What is kept back from pods; default nothing.
+    /// What is kept back from pods, beside the thresholds of [`Config::eviction_hard`]; default nothing.
     pub reserved: Capacity,
+    /// Process IDs that are kept back from pods; default 0.
+    pub reserved_pids: u32,
+    /// Whether the cgroup of all pods is limited to what is not reserved, instead of to the machine's capacity; default true.
+    pub enforce_allocatable: bool,
+    /// The cgroup in which `kubepods` is, as a path below each hierarchy's root; default `/`. Nodes of one machine that have the same one share
+    /// `kubepods` and its limits.
+    pub cgroup_root: String,
+    /// How many processes and threads a pod may have; default no limit.
+    pub pod_pids_limit: Option<u32>,
+    /// Whether the OOM killer ends only the process that it picks and not its whole container, as it always does with cgroup v1; default false.
+    pub single_process_oom_kill: bool,
+    /// The OOM score adjustment that the agent gives its own process where pods run on this machine, -1000 to 1000; default -999.
+    pub oom_score_adj: Option<i32>,
     /// Sysctls that pods may set besides the safe ones, each a name or the beginning of one and `*`, e.g. `net.core.*`; default none. A pod can
     /// disturb others of the node with them.
     pub allowed_unsafe_sysctls: Vec<String>,
@@ -124,6 +137,18 @@ pub struct Capacity {
     pub disk_bytes: i64,
 }
 
+impl Capacity {
+    /// What is left after `other`, and not less than nothing.
+    pub(crate) fn without(self, other: Self) -> Self {
+        let less = |all: i64, taken: i64| all.saturating_sub(taken).max(0);
+        Self {
+            cpu_millis: less(self.cpu_millis, other.cpu_millis),
+            memory_bytes: less(self.memory_bytes, other.memory_bytes),
+            disk_bytes: less(self.disk_bytes, other.disk_bytes),
+        }
+    }
+}
+
 impl Default for Config {
     fn default() -> Self {
         Self {
@@ -153,6 +178,12 @@ impl Default for Config {
             max_pods: 110,
             capacity: None,
             reserved: Capacity::default(),
+            reserved_pids: 0,
+            enforce_allocatable: true,
+            cgroup_root: "/".to_owned(),
+            pod_pids_limit: None,
+            single_process_oom_kill: false,
+            oom_score_adj: Some(-999),
             allowed_unsafe_sysctls: Vec::new(),
             seccomp_default: false,
             eviction_hard: EvictionHard::default(),
@@ -207,6 +238,17 @@ impl Config {
         if !self.root_dir.is_absolute() || !self.log_dir.is_absolute() {
             return invalid("root_dir, log_dir: must be absolute");
         }
+        if !self.cgroup_root.starts_with('/') || self.cgroup_root.split('/').any(|part| part == "..") {
+            return invalid("cgroup_root: must be absolute");
+        }
+        if self.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
+            return invalid("oom_score_adj: must be between -1000 and 1000");
+        }
         Ok(())
+    }
+
+    /// Where a cgroup such as `/kubepods` is on this node.
+    pub(crate) fn cgroup(&self, group: &str) -> String {
+        format!("{}{group}", self.cgroup_root.trim_end_matches('/'))
     }
 }

@@ -110,6 +110,7 @@
 //!   volumes on this node; `probe` watches over them; [`log`] reads what they print.
 //! - `testing` (feature): what every implementation of a seam has to pass, with a network and a driver in
 //!   memory.
+//! - `cgroups` weighs and limits the node's, the QoS and the pods' cgroups.
 //! - `stats` says what the node, its pods and their containers use, and `metrics` what the agent does.
 //! - `node` keeps the Node object and its Lease; `ledger` notes which pods are this agent's; `events` tells `kubectl describe`; `files` writes state
 //!   whole; `rpc` speaks gRPC on sockets.
@@ -117,6 +118,7 @@
 pub mod adapter;
 mod agent;
 mod cdi;
+mod cgroups;
 mod claims;
 mod config;
 mod devices;

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_netproxy::{Dataplane, Nftables};
-use kube_node::adapter::cri::CriRuntime;
 use kube_node::network::mesh::Router;
 use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter};
 
 use super::{Flags, Runtime, mesh};
-use crate::node_role::{open_embedded, pod_network};
+use crate::node_role::{open_cri, open_embedded, pod_network};
 use crate::{Failure, machine};
 
 /// Below these folders of the state everything that is mounted is a pod's.
@@ -27,7 +26,7 @@ pub(super) async fn clean(flags: &Flags) -> Result<(), Failure> {
         Runtime::Cri(socket) => {
             // Others may use the same runtime.
             let known = known_pods(&dir.join("kubelet/pods"))?;
-            remove_pods(Arc::new(CriRuntime::connect(&socket).await?), Some(known)).await?;
+            remove_pods(Arc::new(open_cri(&socket, flags.cgroup_driver).await?), Some(known)).await?;
         }
         Runtime::Fake => {}
     }

@@ -23,7 +23,7 @@ use super::{
     sockets,
 };
 use crate::{
-    Clock, Result,
+    Clock, Result, cgroups,
     claims::Claims,
     config::{Config, Files},
     devices::Devices,
@@ -199,7 +199,9 @@ impl Agent {
             let evicting = shutdown.run_until_cancelled(evicting.run());
             let pods = self.pods(dispatcher, ordered, context.events.clone(), shutdown.clone());
             let serving = shutdown.run_until_cancelled(self.serve_devices(&devices));
-            together!(pods, unstaging, mirroring, rotating, collecting, ending, evicting, serving);
+            let limiting =
+                shutdown.run_until_cancelled(cgroups::keep(&context, &self.table, machine.capacity));
+            together!(pods, limiting, unstaging, mirroring, rotating, collecting, ending, evicting, serving);
         };
         together!(write_events, heartbeat.run(shutdown.clone()), pods);
     }
@@ -309,6 +311,7 @@ impl Agent {
             model: Model::default(),
             claims: Arc::clone(&self.claims),
             ledger,
+            resizing: Default::default(),
             config: Arc::clone(&self.config),
         }
     }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 
 use crate::pod::kept::{Kept, Outline};
 
@@ -11,15 +12,22 @@ use crate::pod::kept::{Kept, Outline};
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PodTable {
     pods: Arc<RwLock<BTreeMap<String, Kept>>>,
+    changed: Arc<Notify>,
 }
 
 impl PodTable {
     pub(crate) fn insert(&self, uid: &str, pod: Arc<Pod>) {
         self.pods.write().insert(uid.to_owned(), Kept::new(pod));
+        self.changed.notify_one();
     }
 
     pub(crate) fn remove(&self, uid: &str) -> Option<Kept> {
-        self.pods.write().remove(uid)
+        self.pods.write().remove(uid).inspect(|_| self.changed.notify_one())
+    }
+
+    /// Resolves when a pod has come, changed or gone since this last resolved. For one listener.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
     }
 
     /// Some of them, none of which is decoded for this.

@@ -79,7 +79,7 @@ pub(crate) fn signals(root: &Path) -> Signals {
 }
 
 /// Processes that the kernel would still make.
-fn pids_left() -> Left {
+pub(crate) fn pids_left() -> Left {
     let running =
         line("/proc/loadavg").split_whitespace().nth(3).and_then(|s| s.split_once('/')?.1.parse().ok());
     let all = line("/proc/sys/kernel/pid_max").parse().unwrap_or_default();

@@ -8,7 +8,7 @@ mod pressure;
 mod tests;
 
 pub(crate) use heartbeat::Heartbeat;
-pub(crate) use machine::{Left, Machine, disk_left, signals};
+pub(crate) use machine::{Left, Machine, disk_left, pids_left, signals};
 pub(crate) use object::{allocatable, allocatable_amounts, labels};
 pub(crate) use pressure::SIGNALS;
 pub(crate) use pressure::{Crossed, Signals};

@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 use super::machine::Machine;
 use crate::{
-    config::{Capacity, Config},
+    config::{Capacity, Config, Files},
     pod::status::time,
     seam::{ImageStatus, RuntimeInfo},
 };
@@ -65,13 +65,12 @@ fn amounts(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
     list.into_iter().map(|(k, v)| (k.to_owned(), Quantity(v))).collect()
 }
 
-/// What pods may use.
-pub(crate) fn allocatable_amounts(config: &Config, c: Capacity) -> Capacity {
-    let r = config.reserved;
-    Capacity {
-        cpu_millis: (c.cpu_millis - r.cpu_millis).max(0),
-        memory_bytes: (c.memory_bytes - r.memory_bytes).max(0),
-        disk_bytes: (c.disk_bytes - r.disk_bytes).max(0),
+/// What pods may use: neither what is reserved, nor so much that they would be evicted. Simulated pods use nothing of this machine.
+pub(crate) fn allocatable_amounts(config: &Config, capacity: Capacity) -> Capacity {
+    let unreserved = capacity.without(config.reserved);
+    match config.files {
+        Files::Write => unreserved.without(config.eviction_hard.kept_back(capacity)),
+        Files::Skip => unreserved,
     }
 }
 

@@ -6,7 +6,7 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::machine::Left;
-use crate::{Error, Result, pod::quantity};
+use crate::{Capacity, Error, Result, pod::quantity};
 
 /// What has to be left of a resource, or the node reports pressure; a share of the whole or an amount.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -18,12 +18,16 @@ enum Threshold {
 }
 
 impl Threshold {
+    fn of(self, all: f64) -> f64 {
+        match self {
+            Self::Share(share) => all * share,
+            Self::Amount(amount) => amount as f64,
+        }
+    }
+
     /// How much there should be at least, if there is less.
     fn missed(self, left: Left) -> Option<u64> {
-        let least = match self {
-            Self::Share(share) => left.all as f64 * share,
-            Self::Amount(amount) => amount as f64,
-        };
+        let least = self.of(left.all as f64);
         // A file system that counts no inodes says that it has none at all.
         (left.all > 0 && (left.free as f64) < least).then_some(least as u64)
     }
@@ -116,6 +120,18 @@ impl EvictionHard {
         let of_disks =
             SIGNALS.iter().zip(self.thresholds).filter(|(signal, _)| signal.ends_with("fs.available"));
         of_disks.filter_map(|(_, threshold)| threshold?.missed(Left { free, all: size })).max()
+    }
+
+    /// How much of a machine has to stay free.
+    pub(crate) fn kept_back(&self, capacity: Capacity) -> Capacity {
+        let [memory, disk, ..] = self.thresholds;
+        let of =
+            |threshold: Option<Threshold>, all: i64| threshold.map_or(0, |least| least.of(all as f64) as i64);
+        Capacity {
+            cpu_millis: 0,
+            memory_bytes: of(memory, capacity.memory_bytes),
+            disk_bytes: of(disk, capacity.disk_bytes),
+        }
     }
 
     /// The thresholds that are crossed.

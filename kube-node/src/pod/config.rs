@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use super::{
     expand::expand,
     names,
-    resources::{cgroup_parent, container_resources, pod_resources},
+    resources::{cgroup_parent, container_resources, overhead_resources, pod_resources},
     security::{SeccompRules, container_security, namespaces, pod_context},
     spec::{PodContainer, host_network, pod_ref, spec_of},
 };
@@ -18,7 +18,7 @@ use crate::{
     Result,
     seam::{
         ContainerConfig, ContainerLinux, DnsConfig, ImageStatus, Mount, PodRef, PortMapping, Protocol,
-        Resources, SandboxConfig, SandboxLinux, SecurityProfile, normalize_sysctl,
+        SandboxConfig, SandboxLinux, SecurityProfile, normalize_sysctl,
     },
 };
 
@@ -96,7 +96,7 @@ pub(crate) fn sandbox_config(
             supplemental_groups,
             privileged: super::spec::containers(pod).iter().any(privileged),
             resources: pod_resources(pod),
-            overhead: Resources::default(),
+            overhead: overhead_resources(pod),
         },
         runtime_handler: String::new(),
         pod: whose,

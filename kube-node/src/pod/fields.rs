@@ -104,13 +104,13 @@ pub(crate) fn resource(
         .clone()
         .filter(|d| !matches!(d.0.as_str(), "" | "0"))
         .unwrap_or(Quantity("1".to_owned()));
-    let amount = amount_of(&container.spec, &selector.resource, context);
+    let amount = amount_of(pod, &container.spec, &selector.resource, context);
     let amount = amount
         .ok_or_else(|| Error::Invalid(format!("unsupported container resource : {}", selector.resource)))?;
     Ok(quantity::divided(&amount, &divisor))
 }
 
-fn amount_of(container: &Container, resource: &str, context: &FieldContext) -> Option<Quantity> {
+fn amount_of(pod: &Pod, container: &Container, resource: &str, context: &FieldContext) -> Option<Quantity> {
     let (list, name) = resource.split_once('.')?;
     if !matches!(name, "cpu" | "memory" | "ephemeral-storage") && !name.starts_with("hugepages-") {
         return None;
@@ -118,8 +118,12 @@ fn amount_of(container: &Container, resource: &str, context: &FieldContext) -> O
     let resources = container.resources.clone().unwrap_or_default();
     let get = |map: Option<BTreeMap<String, Quantity>>| map.and_then(|m| m.get(name).cloned());
     let is_limit = |amount: &Quantity| quantity::millis(amount) != 0;
+    let of_pod = || get(pod.spec.as_ref()?.resources.clone()?.limits).filter(is_limit);
     match list {
-        "limits" => get(resources.limits).filter(is_limit).or_else(|| context.allocatable.get(name).cloned()),
+        "limits" => get(resources.limits)
+            .filter(is_limit)
+            .or_else(of_pod)
+            .or_else(|| context.allocatable.get(name).cloned()),
         "requests" => get(resources.requests).or_else(|| get(resources.limits)),
         _ => return None,
     }

@@ -6,7 +6,13 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 
-use super::{phase::is_over, ports, quantity, resources::request, spec::pod_ref};
+use super::{
+    phase::is_over,
+    ports, quantity,
+    resize::{allocated, differs, with_allocation},
+    resources::{Qos, qos_class, request},
+    spec::pod_ref,
+};
 use crate::{
     packed::{Model, Packed},
     seam::PodRef,
@@ -24,7 +30,10 @@ pub(crate) struct Outline {
     pub(crate) is_over: bool,
     pub(crate) started: Option<Timestamp>,
     pub(crate) cpu_millis: i64,
+    /// Another amount than `cpu_millis` while a resize is not through.
+    pub(crate) allocated_cpu_millis: i64,
     pub(crate) memory_bytes: i64,
+    pub(crate) qos: Qos,
     pub(crate) ports: Vec<ports::Port>,
 }
 
@@ -36,11 +45,15 @@ enum Form {
 
 impl Outline {
     pub(crate) fn of(pod: &Pod) -> Self {
+        let (cpu_millis, allocation) = (request(pod, "cpu", quantity::millis), allocated(pod));
+        let before = differs(pod, &allocation).then(|| with_allocation(pod, &allocation));
         Self {
             whose: pod_ref(pod),
             is_over: is_over(pod),
             started: pod.status.as_ref().and_then(|status| Some(status.start_time.as_ref()?.0)),
-            cpu_millis: request(pod, "cpu", quantity::millis),
+            cpu_millis,
+            allocated_cpu_millis: before.map_or(cpu_millis, |pod| request(&pod, "cpu", quantity::millis)),
+            qos: qos_class(pod),
             memory_bytes: request(pod, "memory", quantity::value),
             ports: ports::of(pod),
         }

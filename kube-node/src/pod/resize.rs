@@ -8,6 +8,7 @@ use k8s_openapi::{
 };
 
 use super::{
+    conditions::RESIZING,
     plan::Input,
     quantity,
     resources::shares,
@@ -88,6 +89,20 @@ pub(crate) fn allocated(pod: &Pod) -> Allocation {
 pub(crate) fn differs(pod: &Pod, allocation: &Allocation) -> bool {
     let wants = |c: &Container| Share::of(c.resources.as_ref()) != Share::of(allocation.get(&c.name));
     resizable(pod).any(wants)
+}
+
+/// Whether, by its status, a pod has the resources that it wants.
+pub(crate) fn is_settled(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    !differs(pod, &allocated(pod))
+        && !conditions.any(|condition| RESIZING.contains(&condition.type_.as_str()))
+}
+
+/// The pod with what its running containers have, where that is not yet what they may use.
+pub(crate) fn as_running(input: &Input<'_>) -> Option<Pod> {
+    let given = |(_, change): (_, Change)| Some((change.name, input.memory.given.get(&change.id)?.clone()));
+    let allocation = Allocation(differing(input).filter_map(given).collect());
+    (!allocation.0.is_empty()).then(|| with_allocation(input.pod, &allocation))
 }
 
 /// The pod with what it may use instead of what it wants.

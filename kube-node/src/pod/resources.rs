@@ -7,7 +7,7 @@ use k8s_openapi::{
     apimachinery::pkg::api::resource::Quantity,
 };
 
-use super::quantity;
+use super::{pressure::is_critical, quantity};
 use crate::seam::Resources;
 
 type Amounts = BTreeMap<String, Quantity>;
@@ -74,7 +74,8 @@ pub(crate) fn possible_cgroups(uid: &str) -> [String; 3] {
     [Qos::Guaranteed, Qos::Burstable, Qos::BestEffort].map(|class| cgroup_of(uid, class))
 }
 
-fn cgroup_of(uid: &str, class: Qos) -> String {
+/// The cgroup of a pod of this class below the cgroup root.
+pub(crate) fn cgroup_of(uid: &str, class: Qos) -> String {
     match class {
         Qos::Guaranteed => format!("/kubepods/pod{uid}"),
         Qos::Burstable => format!("/kubepods/burstable/pod{uid}"),
@@ -84,20 +85,27 @@ fn cgroup_of(uid: &str, class: Qos) -> String {
 
 /// cgroup weight of so many thousandths of a CPU.
 pub(crate) fn shares(cpu_millis: i64) -> u64 {
-    u64::try_from(cpu_millis * 1024 / 1000).unwrap_or(0).clamp(2, 262_144)
+    u64::try_from(cpu_millis.saturating_mul(1024) / 1000).unwrap_or(0).clamp(2, 262_144)
 }
 
 /// Microseconds per period of 100 ms.
 fn quota(cpu_millis: i64) -> i64 {
-    (cpu_millis * 100).max(1000)
+    cpu_millis.saturating_mul(100).max(1000)
 }
 
 /// What a container's cgroup gets; `memory_capacity` is the machine's, in bytes.
 pub(crate) fn container_resources(pod: &Pod, container: &Container, memory_capacity: i64) -> Resources {
     let resources = container.resources.clone().unwrap_or_default();
-    let cpu_limit = amount(limits(&resources), "cpu").map(quantity::millis).filter(|v| *v > 0);
+    let whole = pod.spec.as_ref().and_then(|spec| spec.resources.as_ref()).and_then(limits);
+    // Without a limit of its own it has the pod's, so that programs that size themselves by their cgroup see one.
+    let limit = |name, read: fn(&Quantity) -> i64| {
+        [limits(&resources), whole]
+            .into_iter()
+            .find_map(|list| amount(list, name).map(read).filter(|v| *v > 0))
+    };
+    let cpu_limit = limit("cpu", quantity::millis);
     let cpu_request = amount(requests(&resources), "cpu").map(quantity::millis).or(cpu_limit).unwrap_or(0);
-    let memory_limit = amount(limits(&resources), "memory").map(quantity::value).filter(|v| *v > 0);
+    let memory_limit = limit("memory", quantity::value);
     let huge = limits(&resources).into_iter().flatten();
     let huge = huge.filter_map(|(k, v)| {
         Some((k.strip_prefix("hugepages-")?.to_owned(), u64::try_from(quantity::value(v)).ok()?))
@@ -115,7 +123,9 @@ pub(crate) fn container_resources(pod: &Pod, container: &Container, memory_capac
 
 /// How soon the kernel takes a container for its memory: the later, the more memory it has asked for, and sidecars no sooner than whom they serve.
 fn oom_score_adj(pod: &Pod, container: &Container, capacity: i64) -> i32 {
+    let class = pod.spec.as_ref().and_then(|spec| spec.priority_class_name.as_deref());
     match qos_class(pod) {
+        _ if class == Some("system-node-critical") && is_critical(pod) => -997,
         Qos::Guaranteed => -997,
         Qos::BestEffort => 1000,
         Qos::Burstable => {
@@ -154,6 +164,19 @@ pub(crate) fn pod_resources(pod: &Pod) -> Resources {
         cpu_quota: cpu.map(quota),
         cpu_period: cpu.map(|_| 100_000),
         memory_limit: limit(pod, "memory", quantity::value),
+        ..Resources::default()
+    }
+}
+
+/// What its RuntimeClass says that a pod costs besides its containers.
+pub(crate) fn overhead_resources(pod: &Pod) -> Resources {
+    let some = |name, read| Some(overhead(pod, name, read)).filter(|amount| *amount > 0);
+    let cpu = some("cpu", quantity::millis);
+    Resources {
+        cpu_shares: cpu.map(shares),
+        cpu_quota: cpu.map(quota),
+        cpu_period: cpu.map(|_| 100_000),
+        memory_limit: some("memory", quantity::value),
         ..Resources::default()
     }
 }

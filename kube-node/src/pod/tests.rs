@@ -330,3 +330,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_node_critical_pod_is_killed_last_and_containers_inherit_the_pods_limits() {
+    let resources = |spec: serde_json::Value| {
+        let mut spec = spec;
+        spec["containers"] = serde_json::json!([{"name": "c"}]);
+        let pod: Pod = serde_json::from_value(serde_json::json!({"metadata": {}, "spec": spec})).unwrap();
+        container_resources(&pod, &containers(&pod)[0].spec, 1 << 30)
+    };
+    for (class, expected) in [("system-node-critical", -997), ("system-cluster-critical", 1000)] {
+        let spec = serde_json::json!({"priorityClassName": class, "priority": 2_000_001_000});
+        assert_eq!(resources(spec).oom_score_adj, Some(expected), "{class}");
+    }
+    let inherited = resources(serde_json::json!({"resources": {"limits": {"cpu": "500m", "memory": "1Mi"}}}));
+    assert_eq!((inherited.cpu_quota, inherited.memory_limit), (Some(50_000), Some(1 << 20)));
+}

@@ -12,6 +12,7 @@
 //! - **Errors.** See [`Error`](crate::Error): `Failed` is shown to the user and retried with back-off, `Unavailable` is retried soon, `Invalid` and
 //!   `Unsupported` wait for a changed spec.
 
+mod cgroup;
 mod container;
 mod event;
 mod image;
@@ -25,6 +26,7 @@ mod storage;
 mod stream;
 mod sysctl;
 
+pub use cgroup::CgroupDriver;
 pub use container::{
     Capabilities, ContainerConfig, ContainerFilter, ContainerId, ContainerLinux, ContainerReason,
     ContainerSecurity, ContainerState, ContainerStats, ContainerStatus, Device, ImageRef, Mount,

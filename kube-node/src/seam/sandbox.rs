@@ -81,7 +81,7 @@ pub struct SandboxLinux {
     pub supplemental_groups: Vec<i64>,
     /// Whether any container of the pod is privileged.
     pub privileged: bool,
-    /// Limits for the pod's cgroup: sum over its containers plus overhead, where every container has a limit.
+    /// Weight and limits of the pod's cgroup: sum over its containers plus overhead, where every container has a limit.
     pub resources: Resources,
     /// What the sandbox itself costs (RuntimeClass overhead).
     pub overhead: Resources,

@@ -40,9 +40,9 @@ pub(super) fn whole(field: &str, text: &str) -> Result<i64> {
     amount.ok_or_else(|| invalid(format!("invalid configuration: {field}: {text:?} is not a quantity")))
 }
 
-/// What two fields keep back from pods. Numbers of processes are not kept back: pods have no limit of them.
-pub(super) fn reserved(fields: [(&str, &Pairs); 2]) -> Result<Capacity> {
-    let mut all = Capacity::default();
+/// What two fields keep back from pods. The number is of process IDs.
+pub(super) fn reserved(fields: [(&str, &Pairs); 2]) -> Result<(Capacity, u32)> {
+    let (mut all, mut pids) = (Capacity::default(), 0);
     for (field, amounts) in fields {
         for (resource, text) in amounts {
             let amount = whole(field, text)?;
@@ -54,7 +54,7 @@ pub(super) fn reserved(fields: [(&str, &Pairs); 2]) -> Result<Capacity> {
                 }
                 "memory" => &mut all.memory_bytes,
                 "ephemeral-storage" => &mut all.disk_bytes,
-                "pid" => continue,
+                "pid" => &mut pids,
                 _ => {
                     return Err(invalid(format!(
                         "invalid configuration: {field}: cannot reserve {resource:?}"
@@ -64,5 +64,5 @@ pub(super) fn reserved(fields: [(&str, &Pairs); 2]) -> Result<Capacity> {
             *kept = kept.saturating_add(amount);
         }
     }
-    Ok(all)
+    Ok((all, u32::try_from(pids).unwrap_or(u32::MAX)))
 }

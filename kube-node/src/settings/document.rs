@@ -26,6 +26,7 @@ pub(super) struct Document {
     pub(super) authentication: Authentication,
     pub(super) authorization: Authorization,
     pub(super) cgroup_driver: Option<String>,
+    pub(super) cgroup_root: String,
     #[serde(rename = "clusterDNS")]
     pub(super) cluster_dns: Vec<IpAddr>,
     pub(super) cluster_domain: Option<String>,
@@ -35,6 +36,7 @@ pub(super) struct Document {
     pub(super) container_runtime_endpoint: String,
     pub(super) enable_server: Option<bool>,
     pub(super) enable_system_log_handler: Option<bool>,
+    pub(super) enforce_node_allocatable: Option<Vec<String>>,
     pub(super) eviction_hard: Option<Pairs>,
     pub(super) eviction_max_pod_grace_period: u32,
     pub(super) eviction_pressure_transition_period: Time,
@@ -54,7 +56,9 @@ pub(super) struct Document {
     pub(super) node_lease_duration_seconds: u32,
     pub(super) node_status_report_frequency: Time,
     pub(super) node_status_update_frequency: Time,
+    pub(super) oom_score_adj: Option<i32>,
     pub(super) pod_logs_dir: String,
+    pub(super) pod_pids_limit: i64,
     pub(super) port: Option<u16>,
     #[serde(rename = "providerID")]
     pub(super) provider_id: String,
@@ -67,6 +71,8 @@ pub(super) struct Document {
     pub(super) shutdown_grace_period: Time,
     pub(super) shutdown_grace_period_by_pod_priority: Vec<Period>,
     pub(super) shutdown_grace_period_critical_pods: Time,
+    #[serde(rename = "singleProcessOOMKill")]
+    pub(super) single_process_oom_kill: bool,
     pub(super) static_pod_path: String,
     pub(super) sync_frequency: Time,
     pub(super) system_reserved: Pairs,

@@ -20,11 +20,11 @@ use crate::{Config, Error, Result, adapter::cri::CgroupDriver};
 /// What a `KubeletConfiguration` of `kubelet.config.k8s.io/v1beta1` says about an agent and the process around it.
 ///
 /// Fields without an effect are [named with their reasons](Settings::ignored): anonymous access, `AlwaysAllow` and the times for
-/// which reviews are kept, feature gates, logs, profiling and tracing, rates of clients and of pulls, health ports, QoS and system cgroups, and
+/// which reviews are kept, feature gates, logs, profiling and tracing, rates of clients and of pulls, health ports, system cgroups, and
 /// the options of managers that are not here.
 ///
 /// Refused is what would have to keep something from happening that this agent does not keep from it, or what it would have to do and does not:
-/// exclusive CPUs and memory (`cpuManagerPolicy`, `memoryManagerPolicy`, `topologyManagerPolicy`, `reservedSystemCPUs`), `podPidsLimit`,
+/// exclusive CPUs and memory (`cpuManagerPolicy`, `memoryManagerPolicy`, `topologyManagerPolicy`, `reservedSystemCPUs`),
 /// `podsPerCore`, swap for containers, `staticPodURL`, and interfaces or registration that are turned off, among others.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -79,10 +79,10 @@ impl Settings {
     /// kind: KubeletConfiguration
     /// shutdownGracePeriod: 30s
     /// shutdownGracePeriodCriticalPods: 10s
-    /// oomScoreAdj: -999
+    /// maxOpenFiles: 1000
     /// ")?;
     /// assert_eq!(settings.agent.shutdown_grace.total().as_secs(), 30);
-    /// assert_eq!(settings.ignored(), [("oomScoreAdj".to_owned(), "whoever starts the process decides that")]);
+    /// assert_eq!(settings.ignored(), [("maxOpenFiles".to_owned(), "whoever starts the process decides that")]);
     /// # Ok::<(), kube_node::Error>(())
     /// ```
     pub fn from_yaml(text: &str) -> Result<Self> {
@@ -90,6 +90,7 @@ impl Settings {
         let mut settings = Self { ignored: look_through(&document)?, ..Self::default() };
         settings.read_process(&document)?;
         settings.read_node(&document)?;
+        settings.read_cgroups(&document)?;
         settings.read_times(&document)?;
         settings.read_files(&document)?;
         settings.read_evictions(&document)?;

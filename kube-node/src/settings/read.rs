@@ -56,7 +56,7 @@ impl Settings {
         set(&mut agent.max_pods, Some(document.max_pods).filter(|pods| *pods > 0));
         let reserved =
             [("kubeReserved", &document.kube_reserved), ("systemReserved", &document.system_reserved)];
-        agent.reserved = amounts::reserved(reserved)?;
+        (agent.reserved, agent.reserved_pids) = amounts::reserved(reserved)?;
         agent.provider_id = Some(document.provider_id.clone()).filter(|id| !id.is_empty());
         agent.taints.clone_from(&document.register_with_taints);
         agent.allowed_unsafe_sysctls.clone_from(&document.unsafe_sysctls);
@@ -65,6 +65,27 @@ impl Settings {
         set(&mut agent.cluster_domain, document.cluster_domain.clone().filter(|domain| !domain.is_empty()));
         // An empty one is none at all.
         set(&mut agent.resolv_conf, document.resolv_conf.as_ref().map(PathBuf::from));
+        Ok(())
+    }
+
+    /// Limits of pods, and of the agent's process.
+    pub(super) fn read_cgroups(&mut self, document: &Document) -> Result<()> {
+        let agent = &mut self.agent;
+        set(&mut agent.cgroup_root, Some(document.cgroup_root.clone()).filter(|root| !root.is_empty()));
+        agent.pod_pids_limit = u32::try_from(document.pod_pids_limit).ok().filter(|limit| *limit > 0);
+        agent.single_process_oom_kill = document.single_process_oom_kill;
+        agent.oom_score_adj = document.oom_score_adj.or(agent.oom_score_adj);
+        agent.enforce_allocatable = match document.enforce_node_allocatable.as_deref() {
+            None => true,
+            Some([]) => false,
+            Some([one]) if one == "pods" || one == "none" => one == "pods",
+            Some(other) => {
+                let why = "what is reserved is kept back from pods, and no limit for others";
+                return Err(invalid(format!(
+                    "invalid configuration: enforceNodeAllocatable: {other:?} is not supported: {why}"
+                )));
+            }
+        };
         Ok(())
     }
 

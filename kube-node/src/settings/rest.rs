@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 
 /// Fields without an effect, each with the reason.
 const IDLE: &[(&str, &str)] = &[
-    ("cgroupRoot", CGROUPS),
     ("cgroupsPerQOS", CGROUPS),
     ("configMapAndSecretChangeDetectionStrategy", "ConfigMaps and Secrets are watched"),
     ("containerLogMaxWorkers", "logs are rotated one after the other"),
@@ -39,7 +38,6 @@ const IDLE: &[(&str, &str)] = &[
     ("maxParallelImagePulls", IMAGES),
     ("memoryThrottlingFactor", "containers are not slowed down before they reach their limit"),
     ("nodeStatusMaxImages", "the 50 largest images are told"),
-    ("oomScoreAdj", PROCESS),
     ("podCIDR", "the node's object says it"),
     ("preloadedImagesVerificationAllowlist", IMAGES),
     ("protectKernelDefaults", "the kernel's settings are left alone"),
@@ -56,7 +54,6 @@ const IDLE: &[(&str, &str)] = &[
     ("topologyManagerPolicyOptions", CPUS),
     ("topologyManagerScope", CPUS),
     ("tracing", "nothing is traced"),
-    ("userNamespaces", "the runtime chooses the users of pods"),
     ("volumePluginDir", "volumes are of CSI drivers, of the API or local"),
     ("volumeStatsAggPeriod", "volumes are measured once a minute at most"),
 ];
@@ -98,22 +95,18 @@ fn kept(name: &str) -> Option<(Vec<Value>, &'static str)> {
         "cpuManagerPolicy" => (json!(["none"]), CPUS),
         "enableControllerAttachDetach" => (json!([true]), "a controller attaches volumes"),
         "enableDebuggingHandlers" => (json!([true]), "logs and commands are always served"),
-        "enforceNodeAllocatable" => {
-            (json!([["pods"], ["none"]]), "what is reserved is kept back from pods, and no limit for others")
-        }
         "failCgroupV1" => (json!([false]), "both versions of cgroups do"),
         "imagePullCredentialsVerificationPolicy" => {
             (json!(["NeverVerify"]), "whoever may run pods here may use the images that are here")
         }
         "memoryManagerPolicy" => (json!(["None"]), "all pods share all memory"),
         "memorySwap" => (json!([{"swapBehavior": "NoSwap"}]), "containers get no swap"),
-        "podPidsLimit" => (json!([-1]), "the number of a pod's processes is not limited"),
         "registerNode" => (json!([true]), "an agent speaks for a node"),
-        "singleProcessOOMKill" => (json!([true]), "the kernel ends one process that needs too much"),
         "tlsMinVersion" => {
             (json!(["VersionTLS10", "VersionTLS11", "VersionTLS12"]), "TLS 1.2 is always spoken")
         }
         "topologyManagerPolicy" => (json!(["none", "best-effort"]), CPUS),
+        "userNamespaces" => (json!([{"idsPerPod": 65536}]), "a pod has 65536 IDs"),
         "kubeReservedCgroup" | "systemReservedCgroup" => {
             (json!([]), "no limits are set for others than pods")
         }

@@ -94,6 +94,16 @@ fn fields_become_the_agents_settings() {
 }
 
 #[test]
+fn cgroups_are_configured() {
+    let text = "podPidsLimit: 100\ncgroupRoot: /a/\nsingleProcessOOMKill: true\noomScoreAdj: 0\nenforceNodeAllocatable: []\n\
+        kubeReserved: {pid: '7'}\nsystemReserved: {pid: 1k}";
+    let agent = read(text).unwrap().agent;
+    assert_eq!((agent.pod_pids_limit, agent.reserved_pids, agent.oom_score_adj), (Some(100), 1007, Some(0)));
+    assert_eq!((agent.single_process_oom_kill, agent.enforce_allocatable), (true, false));
+    assert_eq!(agent.cgroup("/kubepods"), "/a/kubepods");
+}
+
+#[test]
 fn what_cannot_be_kept_to_is_refused_by_name() {
     for (text, expected) in [
         (
@@ -101,7 +111,8 @@ fn what_cannot_be_kept_to_is_refused_by_name() {
             "cpuManagerPolicy: \"static\" is not supported: all pods share all CPUs",
         ),
         ("cpuCFSQuota: false", "cpuCFSQuota: false is not supported"),
-        ("podPidsLimit: 100", "podPidsLimit: 100 is not supported"),
+        ("enforceNodeAllocatable: [pods, kube-reserved]", "enforceNodeAllocatable"),
+        ("cgroupRoot: a", "cgroup_root"),
         ("staticPodURL: http://x", "static pods come from a folder"),
         ("registerNode: false", "registerNode"),
         ("syncFrequency: -1s", "syncFrequency must not be negative"),

@@ -6,6 +6,7 @@
 mod device_program;
 mod limits;
 mod usage;
+mod weights;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -17,6 +18,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 pub(super) use device_program::Instruction;
 pub(crate) use usage::Usage;
+#[cfg(feature = "logind")]
+pub(crate) use weights::weight;
 
 /// The mounted hierarchies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,9 +73,11 @@ impl Hierarchies {
         roots
     }
 
-    /// Each hierarchy's root and the group's folder in it.
+    /// The root of each version 1 hierarchy and the group's folder in it. As with runc, that of version 2 on a hybrid machine is not among them:
+    /// programs that see it take the machine for one of version 2.
     pub(super) fn views(&self, group: &str) -> Vec<(&Path, PathBuf)> {
-        self.roots().into_iter().map(|root| (root, below(root, group))).collect()
+        let roots = self.roots().into_iter().filter(|root| Some(*root) != self.v2.as_deref());
+        roots.map(|root| (root, below(root, group))).collect()
     }
 
     /// Version 1's controllers that share a hierarchy or have one under another name, with the name of its folder.
@@ -261,10 +266,10 @@ mod tests {
 33 25 0:29 / /sys/fs/cgroup/unified rw,relatime - cgroup2 cgroup2 rw";
 
     #[test]
-    fn every_hierarchy_is_shown_and_shared_ones_under_each_name() {
+    fn every_version_1_hierarchy_is_shown_and_shared_ones_under_each_name() {
         let hybrid = Hierarchies::parse(HYBRID);
         let shown: Vec<PathBuf> = hybrid.views("/a").into_iter().map(|(_, path)| path).collect();
-        let expected = ["cpu", "memory", "systemd", "unified"].map(|name| format!("/sys/fs/cgroup/{name}/a"));
+        let expected = ["cpu", "memory", "systemd"].map(|name| format!("/sys/fs/cgroup/{name}/a"));
         assert_eq!(shown, expected.map(PathBuf::from));
         let shared = Hierarchies::parse("30 25 0:26 / /c/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct");
         let names: Vec<_> = shared.aliases().map(|(name, folder)| (name, folder.to_str().unwrap())).collect();

@@ -13,6 +13,7 @@ use super::rates::Rates;
 use super::roster::{Member, Roster};
 use super::summary::Summary;
 use crate::agent::PodTable;
+use crate::cgroups::ALL_PODS;
 use crate::config::{Config, Files};
 use crate::pod::{resources::cgroup_parent, spec::host_network};
 use crate::seam::{ContainerFilter, ContainerStats, Runtime};
@@ -111,6 +112,10 @@ impl Collector {
 
     /// Looks at the machine, and at the control groups of the pods that these containers are in.
     async fn look(&self, members: &[(Member, ContainerStats)]) -> Result<Seen> {
+        let below_root = |group: &str| {
+            self.agent.as_ref().map_or_else(|| group.to_owned(), |(config, _)| config.cgroup(group))
+        };
+        let all_pods = below_root(ALL_PODS);
         let mut wanted: HashMap<&str, Wanted> = HashMap::new();
         for (member, stats) in members {
             let Some(pod) = self.agent.as_ref().and_then(|(_, table)| table.get(&member.pod.uid)) else {
@@ -118,7 +123,7 @@ impl Collector {
             };
             let of_pod = wanted.entry(&member.pod.uid).or_insert_with(|| Wanted {
                 uid: member.pod.uid.clone(),
-                group: cgroup_parent(&pod),
+                group: below_root(&cgroup_parent(&pod)),
                 containers: Vec::new(),
                 own_network: !host_network(&pod),
             });
@@ -130,7 +135,7 @@ impl Collector {
             Seen {
                 machine: machine::Files::read(),
                 groups: groups::look(&hierarchies, wanted),
-                all_pods: groups::all(&hierarchies),
+                all_pods: groups::all(&hierarchies, &all_pods),
             }
         };
         tokio::task::spawn_blocking(look).await.map_err(|error| Error::Failed(error.to_string()))

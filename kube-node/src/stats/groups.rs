@@ -4,12 +4,9 @@ use std::collections::HashMap;
 
 use super::machine;
 use super::summary::Interface;
-use crate::adapter::cri::CgroupDriver;
+use crate::cgroups::find;
 use crate::seam::ContainerId;
 use crate::shim::cgroup::{Hierarchies, Usage};
-
-/// The group in which all pods are.
-const ALL: &str = "/kubepods";
 
 /// A pod whose group is looked at.
 #[derive(Debug, Clone, Default)]
@@ -30,12 +27,6 @@ pub(super) struct Found {
     pub(super) interfaces: Vec<Interface>,
 }
 
-/// A group as it is called here: runtimes that leave it to systemd give it another name. None if it is not there.
-fn find(hierarchies: &Hierarchies, group: &str) -> Option<String> {
-    let names = [CgroupDriver::Cgroupfs, CgroupDriver::Systemd].map(|driver| driver.parent(group));
-    names.into_iter().find(|name| hierarchies.has(name))
-}
-
 /// Looks at the groups of these pods; those that have none are left out.
 pub(super) fn look(hierarchies: &Hierarchies, pods: Vec<Wanted>) -> HashMap<String, Found> {
     let found = pods.into_iter().filter_map(|pod| {
@@ -46,8 +37,8 @@ pub(super) fn look(hierarchies: &Hierarchies, pods: Vec<Wanted>) -> HashMap<Stri
 }
 
 /// What all pods use together.
-pub(super) fn all(hierarchies: &Hierarchies) -> Option<Usage> {
-    find(hierarchies, ALL).map(|group| hierarchies.usage(&group))
+pub(super) fn all(hierarchies: &Hierarchies, group: &str) -> Option<Usage> {
+    find(hierarchies, group).map(|group| hierarchies.usage(&group))
 }
 
 fn of_pod(hierarchies: &Hierarchies, pod: &Wanted, group: &str) -> Found {

@@ -87,6 +87,8 @@ pub(crate) struct Context {
     pub(crate) model: Model,
     pub(crate) claims: Arc<Claims>,
     pub(crate) ledger: Ledger,
+    /// Shared by workers that change the cgroup of their pod; who reconciles those needs it alone.
+    pub(crate) resizing: tokio::sync::RwLock<()>,
 }
 
 impl Context {

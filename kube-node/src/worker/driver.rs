@@ -239,6 +239,7 @@ impl Worker {
             sandbox: self.observed.ready_sandbox().cloned(),
             mounted: Arc::clone(&self.mounted),
             running: Arc::new(running.map(|c| (c.name.clone(), c.id.clone())).collect()),
+            as_running: crate::pod::resize::as_running(&self.input(self.context.clock.now())).map(Arc::new),
         }
     }
 

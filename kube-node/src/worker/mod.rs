@@ -9,6 +9,7 @@ mod ops;
 mod pull;
 mod report;
 mod resize;
+mod resources;
 mod serve;
 mod start;
 

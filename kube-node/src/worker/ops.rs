@@ -56,6 +56,8 @@ pub(super) struct Subject {
     pub(super) mounted: Arc<Mounted>,
     /// Ids of the running containers by name, for ephemeral containers' targets.
     pub(super) running: Arc<Vec<(String, ContainerId)>>,
+    /// The pod with the resources that its running containers have, while a resize is not through.
+    pub(super) as_running: Option<Arc<Pod>>,
 }
 
 impl Subject {
@@ -68,6 +70,8 @@ impl Subject {
         if !runtime_handler.is_empty() {
             config.annotations.insert(names::RUNTIME_HANDLER.to_owned(), runtime_handler.clone());
         }
+        config.linux.cgroup_parent = context.config.cgroup(&config.linux.cgroup_parent);
+        config.linux.resources = context.pod_resources(&self.pod);
         let root = context.config.root_dir.to_string_lossy().into_owned();
         config.annotations.insert(names::AGENT_ROOT.to_owned(), root);
         Ok(SandboxConfig { runtime_handler, ..config })

@@ -5,10 +5,7 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use super::ops::Subject;
 use crate::{
     Error, Result,
-    pod::{
-        resize::Change,
-        resources::{container_resources, pod_resources},
-    },
+    pod::{resize::Change, resources::container_resources, spec::pod_ref},
     seam::{ContainerFilter, ContainerId, Resources},
 };
 
@@ -29,7 +26,8 @@ async fn give(
     given: &mut Vec<(ContainerId, ResourceRequirements)>,
 ) -> Result<()> {
     check_memory(subject, changes).await?;
-    let whole = pod_resources(&subject.pod);
+    let _shared = subject.context.resizing.read().await;
+    let whole = subject.context.pod_resources(&subject.pod);
     limit_pod(subject, growing(changes, &whole)).await?;
     let capacity = subject.context.capacity.memory_bytes;
     for Change { id, name, .. } in changes {
@@ -39,6 +37,15 @@ async fn give(
         given.push((id.clone(), container.spec.resources.clone().unwrap_or_default()));
     }
     limit_pod(subject, whole).await
+}
+
+/// Fits the pod's own limits to a container that is started again, as it may be for other resources.
+pub(super) async fn before_restart(subject: &Subject) {
+    let _shared = subject.context.resizing.read().await;
+    let whole = subject.context.pod_resources(subject.as_running.as_ref().unwrap_or(&subject.pod));
+    if let Err(error) = limit_pod(subject, whole).await {
+        tracing::warn!(pod = %pod_ref(&subject.pod), %error, "failed to resize the pod's cgroup");
+    }
 }
 
 async fn limit_pod(subject: &Subject, resources: Resources) -> Result<()> {

@@ -1,9 +1,11 @@
 //! Starting one container: image, environment, mounts, create, start, postStart.
 
+use std::sync::Arc;
+
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 
-use super::{claims, hooks, ops::Subject, pull};
+use super::{claims, hooks, ops::Subject, pull, resize, resources};
 use crate::{
     Error,
     config::{Config, Files},
@@ -92,6 +94,9 @@ async fn create(
     let runtime = &subject.context.runtime;
     let given = runtime.isolation(&sandbox_config.runtime_handler).await?;
     check_container(&subject.pod, container, &config.linux.security, given)?;
+    if config.attempt > 0 {
+        resize::before_restart(subject).await;
+    }
     let created = runtime.create_container(&sandbox.id, config, &sandbox_config);
     subject.context.metrics.operation("create_container", created).await
 }
@@ -113,6 +118,10 @@ async fn configure(
     let seccomp = SeccompRules { folder: root_dir.join("seccomp"), by_default: *seccomp_default };
     let inputs = ContainerInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp };
     let mut config = container_config(&subject.pod, container, inputs)?;
+    if subject.context.config.files == Files::Write {
+        let node = Arc::clone(&subject.context.config);
+        config.linux.resources.unified = blocking(move || Ok(resources::unified(&node))).await?;
+    }
     let uid = pod_ref(&subject.pod).uid;
     let granted = subject.context.devices.granted(&uid, container.name()).await?;
     granted.iter().for_each(|grant| grant.apply(&mut config));

@@ -5,7 +5,7 @@ use examples::stock_flags::Ignored;
 
 /// Each with the reason.
 pub(crate) const FLAGS: &[Ignored] = &[
-    ("experimental-allocatable-ignore-eviction", "thresholds are not kept back from pods"),
+    ("experimental-allocatable-ignore-eviction", "hard eviction thresholds are always kept back from pods"),
     ("experimental-mounter-path", "volumes are mounted without a program"),
     ("maximum-dead-containers", CONTAINERS),
     ("maximum-dead-containers-per-container", CONTAINERS),

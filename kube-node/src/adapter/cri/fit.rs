@@ -4,8 +4,9 @@ use cri_client::v1;
 
 use super::config::CgroupDriver;
 use super::error::{about, call};
-use super::{CriRuntime, container, sandbox};
+use super::{CriRuntime, cgroup, container, sandbox};
 use crate::seam::{ContainerConfig, SandboxConfig};
+use crate::shim::cgroup::Hierarchies;
 use crate::{Error, Result};
 
 impl CriRuntime {
@@ -22,6 +23,9 @@ impl CriRuntime {
     pub(super) fn sandbox_config(&self, from: &SandboxConfig, driver: CgroupDriver) -> v1::PodSandboxConfig {
         let mut made = sandbox::config(from);
         let Some(linux) = &mut made.linux else { return made };
+        if !linux.cgroup_parent.is_empty() {
+            made.annotations.insert(cgroup::PARENT.to_owned(), linux.cgroup_parent.clone());
+        }
         linux.cgroup_parent = driver.parent(&linux.cgroup_parent);
         if let Some(security) = &mut linux.security_context {
             // Runtimes refuse a group without a user, and the process that holds the sandbox needs none.
@@ -33,6 +37,9 @@ impl CriRuntime {
     /// What a container shall be. Runtimes refuse a group without a user, so the image's is named then.
     pub(super) async fn container_config(&self, from: &ContainerConfig) -> Result<v1::ContainerConfig> {
         let mut made = container::config(from);
+        if let Some(linux) = &mut made.linux {
+            linux.resources = linux.resources.take().map(without_swap);
+        }
         let linux = made.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
         let Some(security) = linux else { return Ok(made) };
         let has_user = security.run_as_user.is_some() || !security.run_as_username.is_empty();
@@ -43,6 +50,14 @@ impl CriRuntime {
         }
         Ok(made)
     }
+}
+
+/// A memory limit holds for memory and swap together. Runtimes refuse that where the kernel does not account for swap.
+pub(super) fn without_swap(mut resources: v1::LinuxContainerResources) -> v1::LinuxContainerResources {
+    if resources.memory_limit_in_bytes != 0 && Hierarchies::detect().is_ok_and(|all| all.limits_swap()) {
+        resources.memory_swap_limit_in_bytes = resources.memory_limit_in_bytes;
+    }
+    resources
 }
 
 pub(super) fn said_driver(answer: &v1::RuntimeConfigResponse) -> Option<CgroupDriver> {

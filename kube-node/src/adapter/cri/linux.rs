@@ -2,6 +2,7 @@
 
 use cri_client::v1;
 
+use crate::cgroups::page_size;
 use crate::seam::{Capabilities, ContainerSecurity, NamespaceMode, Namespaces, Resources, SecurityProfile};
 
 /// Limits; what is `None` stays 0, which CRI reads as "leave it alone".
@@ -10,7 +11,7 @@ pub(super) fn resources(from: &Resources) -> v1::LinuxContainerResources {
     let hugepage_limits = from
         .hugepage_limits
         .iter()
-        .map(|(page_size, &limit)| v1::HugepageLimit { page_size: page_size.clone(), limit });
+        .map(|(size, &limit)| v1::HugepageLimit { page_size: page_size(size), limit });
     let mut unified = from.unified.clone();
     if let Some(limit) = from.pids_limit {
         // CRI has no field for it; on cgroup v1 there is no way to say it.

@@ -8,7 +8,7 @@ use futures::{StreamExt, stream::BoxStream};
 use tokio_stream::wrappers::BroadcastStream;
 
 use super::error::{about, call, gone_is_done, unknown_handler};
-use super::fit::name_driver;
+use super::fit::{name_driver, without_swap};
 use super::look::{info, running, seconds, startable};
 use super::{CriRuntime, container, linux, look, sandbox, session, stats};
 use crate::seam::{
@@ -32,7 +32,17 @@ impl Runtime for CriRuntime {
             config: Some(self.sandbox_config(config, driver)),
             runtime_handler: config.runtime_handler.clone(),
         };
-        match self.client().run_pod_sandbox(request).await.map_err(about("sandbox", &config.pod.name)) {
+        let made = async {
+            Self::make_cgroup(config, driver).await?;
+            self.client().run_pod_sandbox(request).await.map_err(about("sandbox", &config.pod.name))
+        };
+        let made = made.await;
+        if made.is_err()
+            && let Err(error) = self.unmake_cgroup(config, driver).await
+        {
+            tracing::warn!(pod = %config.pod, %error, "cgroup not removed");
+        }
+        match made {
             Ok(answer) => Ok(SandboxId(answer.pod_sandbox_id)),
             Err(Error::Failed(message)) if unknown_handler(&message) => Err(Error::Invalid(message)),
             Err(error) => Err(name_driver(error, driver)),
@@ -47,10 +57,8 @@ impl Runtime for CriRuntime {
     async fn remove_sandbox(&self, id: &SandboxId) -> Result<()> {
         self.stop_sandbox(id).await?;
         // Before the sandbox, which is all that tells of the pod after a crash in between.
-        if let Some(uid) = self.pod_of_last(id).await?
-            && let Err(error) = self.remove_cgroup(&uid).await
-        {
-            tracing::warn!(pod = uid, %error, "cgroup not removed");
+        if let Err(error) = self.remove_cgroup(id).await {
+            tracing::warn!(sandbox = %id, %error, "cgroup not removed");
         }
         let request = v1::RemovePodSandboxRequest { pod_sandbox_id: id.0.clone() };
         gone_is_done(self.client().remove_pod_sandbox(request).await, "sandbox", &id.0)
@@ -102,13 +110,17 @@ impl Runtime for CriRuntime {
     async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
         let request = v1::UpdateContainerResourcesRequest {
             container_id: id.0.clone(),
-            linux: Some(linux::resources(resources)),
+            linux: Some(without_swap(linux::resources(resources))),
             ..Default::default()
         };
         match self.client().update_container_resources(request).await.map_err(about("container", &id.0)) {
             Ok(_) => Ok(()),
             Err(error) => Err(self.refine(id, error, running).await),
         }
+    }
+
+    async fn update_sandbox(&self, id: &SandboxId, resources: &Resources) -> Result<()> {
+        self.limit_cgroup(id, resources).await
     }
 
     async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
@@ -192,7 +204,13 @@ impl Runtime for CriRuntime {
 
     /// What the protocol carries; runtimes refuse what they cannot do.
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        Ok(Isolation { seccomp: true, apparmor: true, handlers: true, shared: true })
+        Ok(Isolation {
+            seccomp: true,
+            apparmor: true,
+            handlers: true,
+            shared: true,
+            cgroups: Some(self.cgroup_driver().await?),
+        })
     }
 
     /// A runtime that is too old for them (containerd before 1.7) leaves them out without a word.

@@ -101,6 +101,6 @@ pub(super) fn status(from: v1::PodSandboxStatus) -> SandboxStatus {
         created_at: super::look::time(from.created_at).unwrap_or_default(),
         ips: ips.filter_map(|ip| ip.parse().ok()).collect(),
         labels: from.labels.into_iter().collect(),
-        annotations: from.annotations.into_iter().collect(),
+        annotations: from.annotations.into_iter().filter(|(key, _)| key != super::cgroup::PARENT).collect(),
     }
 }

@@ -1,6 +1,6 @@
 //! Where the evictor learns what there is and who uses it.
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 
@@ -8,6 +8,7 @@ use super::plan::Resource;
 use crate::{
     Clock, Result,
     agent::PodTable,
+    cgroups,
     config::Config,
     node::{Signals, signals},
     seam::Runtime,
@@ -26,7 +27,7 @@ pub(in crate::agent) trait Readings: Send + Sync {
 
 /// Readings of this machine.
 pub(in crate::agent) struct Machine {
-    root: PathBuf,
+    config: Arc<Config>,
     collector: Collector,
 }
 
@@ -37,19 +38,23 @@ impl Machine {
         config: Arc<Config>,
         table: PodTable,
     ) -> Self {
-        Self {
-            root: config.root_dir.clone(),
-            collector: Collector::new(runtime, clock, Some((config, table))),
-        }
+        Self { config: Arc::clone(&config), collector: Collector::new(runtime, clock, Some((config, table))) }
     }
 }
 
 #[async_trait]
 impl Readings for Machine {
     async fn left(&self) -> Signals {
-        let root = self.root.clone();
+        let config = Arc::clone(&self.config);
+        let look = move || {
+            let mut left = signals(&config.root_dir);
+            // With a reservation, pods meet the limit of their cgroup while the machine still has memory.
+            left[0].free =
+                cgroups::memory_left(&config).map_or(left[0].free, |of_pods| of_pods.min(left[0].free));
+            left
+        };
         // What cannot be read is not short.
-        tokio::task::spawn_blocking(move || signals(&root)).await.unwrap_or_default()
+        tokio::task::spawn_blocking(look).await.unwrap_or_default()
     }
 
     async fn usage(&self, resource: Resource) -> Result<Summary> {

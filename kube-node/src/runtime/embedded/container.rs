@@ -11,6 +11,7 @@ use super::runtime::{EmbeddedRuntime, Inner, Sandbox};
 use super::sandbox::{hostname, new_id, remove_folder};
 use super::spec::{self, Inputs};
 use crate::cdi;
+use crate::cgroups::limits;
 use crate::image::{Image, ImageStore};
 use crate::seam::{
     ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, NamespaceMode, Resources,
@@ -137,8 +138,21 @@ impl EmbeddedRuntime {
         })
     }
 
-    pub(super) async fn limit_group(&self, group: String, resources: &Resources) -> Result<()> {
-        let (inner, limits) = (self.inner.clone(), spec::limits(resources));
+    /// Writes other limits into the pod's group.
+    pub(super) async fn limit_sandbox(&self, id: &str, resources: &Resources) -> Result<()> {
+        let group = self.inner.sandbox(id)?.record.cgroup;
+        let ended: Vec<String> = {
+            let state = self.inner.state.lock();
+            let all = state.containers.values().filter(|one| one.sandbox == id && one.end.is_some());
+            all.map(|container| container.cgroup.clone()).collect()
+        };
+        // Version 1 refuses a CPU quota below that of an inner group, also of an empty one.
+        ended.iter().for_each(|group| _ = self.inner.hierarchies.remove(group));
+        self.limit_group(group, resources).await
+    }
+
+    async fn limit_group(&self, group: String, resources: &Resources) -> Result<()> {
+        let (inner, limits) = (self.inner.clone(), limits(resources));
         let write = move || inner.hierarchies.limit(&group, &limits);
         let written = tokio::task::spawn_blocking(write).await;
         written

@@ -17,10 +17,10 @@ use super::record::{ContainerRecord, End, Layout, SandboxRecord};
 use super::{capability, session};
 use crate::image::ImageStore;
 use crate::seam::{
-    ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStats,
-    ContainerStatus, DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageRef, ImageService,
-    ImageStatus, Isolation, RegistryAuth, Resources, Runtime, RuntimeEvent, RuntimeEventKind, RuntimeInfo,
-    SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+    CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState,
+    ContainerStats, ContainerStatus, DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageRef,
+    ImageService, ImageStatus, Isolation, RegistryAuth, Resources, Runtime, RuntimeEvent, RuntimeEventKind,
+    RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 use crate::shim::cgroup::Hierarchies;
 use crate::shim::files::private_folder;
@@ -279,8 +279,7 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn update_sandbox(&self, id: &SandboxId, resources: &Resources) -> Result<()> {
-        let group = self.inner.sandbox(&id.0)?.record.cgroup;
-        self.limit_group(group, resources).await
+        self.limit_sandbox(&id.0, resources).await
     }
 
     async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
@@ -361,7 +360,13 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        Ok(Isolation { seccomp: true, apparmor: false, handlers: true, ..Isolation::default() })
+        Ok(Isolation {
+            seccomp: true,
+            apparmor: false,
+            handlers: true,
+            cgroups: Some(CgroupDriver::Cgroupfs),
+            ..Isolation::default()
+        })
     }
 
     fn knows_cdi(&self) -> bool {

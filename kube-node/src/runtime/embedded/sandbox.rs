@@ -9,7 +9,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::record::SandboxRecord;
 use super::runtime::{EmbeddedRuntime, Inner, Sandbox};
-use super::spec;
+use crate::cgroups;
 use crate::seam::{
     Bandwidth, DnsConfig, NamespaceMode, PodNetwork, RuntimeEventKind, SandboxConfig, SandboxId, SysctlScope,
     sysctl_file,
@@ -70,7 +70,7 @@ impl EmbeddedRuntime {
             .hierarchies
             .create(&record.cgroup)
             .map_err(Error::io(format!("create cgroup {}", record.cgroup)))?;
-        let limits = spec::limits(&linux.resources);
+        let limits = cgroups::limits(&linux.resources);
         inner.hierarchies.limit(&record.cgroup, &limits).map_err(Error::io("limit the pod's cgroup"))?;
         if linux.namespaces.ipc != NamespaceMode::Node {
             mount_shm(&inner.layout.shm(&record.id)).map_err(Error::io("mount the pod's shared memory"))?;

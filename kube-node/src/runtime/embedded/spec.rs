@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 
 use super::identity::Identity;
 use super::{capability, seccomp};
+use crate::cgroups::limits;
 use crate::image::ImageConfig;
 use crate::seam::{
-    ContainerConfig, ContainerSecurity, Mount, MountPropagation, NamespaceMode, Resources, SecurityProfile,
+    ContainerConfig, ContainerSecurity, Mount, MountPropagation, NamespaceMode, SecurityProfile,
 };
 use crate::shim::oci::{
-    self, Capabilities, Cpu, HugepageLimit, Linux, Memory, Namespace, NamespaceKind, Pids, Process,
-    Propagation, Root, Seccomp, Spec, User,
+    self, Capabilities, Linux, Namespace, NamespaceKind, Process, Propagation, Root, Seccomp, Spec, User,
 };
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -228,28 +228,4 @@ fn namespaces(inputs: &Inputs<'_>) -> Vec<Namespace> {
         namespaces.push(new(NamespaceKind::Cgroup));
     }
     namespaces
-}
-
-/// cgroup limits in OCI's form; what is not set is not mentioned.
-pub(super) fn limits(resources: &Resources) -> oci::Resources {
-    let huge = resources.hugepage_limits.iter();
-    let memory = resources.memory_limit.filter(|limit| *limit != 0);
-    oci::Resources {
-        devices: Vec::new(),
-        // No swap besides.
-        memory: Memory { limit: memory, swap: memory },
-        cpu: Cpu {
-            shares: resources.cpu_shares,
-            quota: resources.cpu_quota,
-            period: resources.cpu_period,
-            cpus: resources.cpuset_cpus.clone(),
-            mems: resources.cpuset_mems.clone(),
-        },
-        pids: resources.pids_limit.map(|limit| Pids { limit }),
-        // The kernel writes `2MB` for what Kubernetes writes `2Mi`.
-        hugepage_limits: huge
-            .map(|(size, limit)| HugepageLimit { page_size: size.replace('i', "B"), limit: *limit })
-            .collect(),
-        unified: resources.unified.clone(),
-    }
 }

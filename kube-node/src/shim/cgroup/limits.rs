@@ -5,7 +5,8 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 
-use super::{Hierarchies, below, device_program};
+use super::weights::weight;
+use super::{Hierarchies, below, device_program, subfolders};
 use crate::shim::oci::{DeviceKind, DeviceRule, Memory, Resources};
 use crate::shim::sys;
 
@@ -24,6 +25,11 @@ fn set(controller: &'static str, file: impl Into<String>, value: impl ToString) 
     Setting { controller, file: file.into(), value: value.to_string() }
 }
 
+/// Limits of huge pages come for every size, and those of swap always, also where the kernel has none.
+fn is_optional(controller: &str, file: &str) -> bool {
+    controller == "hugetlb" || SWAP.contains(&file)
+}
+
 impl Hierarchies {
     /// Applies limits; what is unset stays as it is.
     pub(crate) fn limit(&self, group: &str, resources: &Resources) -> io::Result<()> {
@@ -33,10 +39,36 @@ impl Hierarchies {
         again.iter().try_for_each(|setting| self.set(group, setting))
     }
 
+    /// Whether a group has these limits. A limit that is skipped when it is written counts as held.
+    pub(crate) fn holds(&self, group: &str, resources: &Resources) -> bool {
+        /// The kernel rounds memory down to pages, of this size at most.
+        const PAGE: u64 = 64 << 10;
+        self.settings(resources).iter().all(|Setting { controller, file, value }| {
+            let found = self.text(controller, group, file);
+            match (found.trim().parse::<u64>(), value.parse::<u64>()) {
+                (Ok(found), Ok(value)) if *controller == "memory" => found.abs_diff(value) < PAGE,
+                _ if found.is_empty() => {
+                    is_optional(controller, file) || self.file(controller, group, file).is_none()
+                }
+                _ => found.trim() == value,
+            }
+        })
+    }
+
+    /// Whether groups can be kept from swapping. Version 2's root has no such file, but the groups in it do.
+    pub(crate) fn limits_swap(&self) -> bool {
+        let has = |root: &Path| SWAP.iter().any(|file| root.join(file).exists());
+        self.main().is_some_and(|root| has(root) || subfolders(root).iter().any(|group| has(group)))
+    }
+
+    /// Keeps version 1 from swapping for groups that are made in this one from now on, also for those without a memory limit.
+    pub(crate) fn avoid_swap(&self, group: &str) -> io::Result<()> {
+        if self.is_unified() { Ok(()) } else { self.set(group, &set("memory", "memory.swappiness", 0)) }
+    }
+
     fn set(&self, group: &str, Setting { controller, file, value }: &Setting) -> io::Result<()> {
         let Some(path) = self.file(controller, group, file) else { return Ok(()) };
-        // Limits of huge pages come for every size, and those of swap always, also where the kernel has none.
-        if (*controller == "hugetlb" || SWAP.contains(&file.as_str())) && !path.exists() {
+        if is_optional(controller, file) && !path.exists() {
             return Ok(());
         }
         fs::write(&path, value).map_err(|error| {
@@ -124,11 +156,6 @@ fn unified(resources: &Resources) -> Vec<Setting> {
 
 /// The kernel's own period in microseconds.
 const DEFAULT_PERIOD: u64 = 100_000;
-
-/// Version 2's weight (1 to 10000) for version 1's shares (2 to 262144), as in the kernel's and runc's conversion.
-fn weight(shares: u64) -> u64 {
-    1 + (shares.clamp(2, 262_144) - 2) * 9999 / 262_142
-}
 
 /// A rule as version 1's files take it.
 fn device_line(rule: &DeviceRule) -> String {

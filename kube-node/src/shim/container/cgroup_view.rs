@@ -14,7 +14,7 @@ use crate::shim::oci::Mount;
 use crate::shim::sys::Depth;
 
 /// Mounts the view. With version 2 that is the hierarchy as the container's cgroup namespace shows it; with version 1, which has had no
-/// namespaces for most of its life, a folder with the container's own group of every hierarchy.
+/// namespaces for most of its life, a folder with the container's own group of every version 1 hierarchy.
 pub(super) fn mount(
     root: &Root,
     mount: &Mount,
