@@ -14,6 +14,7 @@ mod config;
 mod connection;
 mod container;
 mod error;
+mod features;
 mod fit;
 mod images;
 mod linux;

@@ -30,7 +30,7 @@ use crate::{
     events::Recorder,
     metrics::Metrics,
     ledger::Ledger,
-    node::{Heartbeat, Machine},
+    node::{Heartbeat, Machine, report_features},
     objects::Objects,
     packed::Model,
     plugins::{Handler, Registry},
@@ -203,7 +203,13 @@ impl Agent {
                 shutdown.run_until_cancelled(cgroups::keep(&context, &self.table, machine.capacity));
             together!(pods, limiting, unstaging, mirroring, rotating, collecting, ending, evicting, serving);
         };
-        together!(write_events, heartbeat.run(shutdown.clone()), pods);
+        let features = report_features(&self.client, &*self.runtime, &self.config, self.ready());
+        together!(
+            write_events,
+            heartbeat.run(shutdown.clone()),
+            shutdown.run_until_cancelled(features),
+            pods
+        );
     }
 
     /// Lets those register that have devices, where containers are real, and tells who has them. Does not return.

@@ -1,5 +1,6 @@
 //! The Node object: registration, status, Lease.
 
+mod features;
 mod heartbeat;
 mod machine;
 mod object;
@@ -7,6 +8,7 @@ mod pressure;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use features::report_features;
 pub(crate) use heartbeat::Heartbeat;
 pub(crate) use machine::{Left, Machine, disk_left, pids_left, signals};
 pub(crate) use object::{allocatable, allocatable_amounts, labels};

@@ -11,11 +11,11 @@ use super::{
     expand::expand,
     names,
     resources::{cgroup_parent, container_resources, overhead_resources, pod_resources},
-    security::{SeccompRules, container_security, namespaces, pod_context},
+    security::{SeccompRules, container_security, namespaces, pod_context, selinux_label},
     spec::{PodContainer, host_network, pod_ref, spec_of},
 };
 use crate::{
-    Result,
+    Error, Result,
     seam::{
         ContainerConfig, ContainerLinux, DnsConfig, ImageStatus, Mount, PodRef, PortMapping, Protocol,
         SandboxConfig, SandboxLinux, SecurityProfile, normalize_sysctl,
@@ -61,7 +61,7 @@ pub(crate) fn domain(pod: &Pod, cluster_domain: &str) -> Option<String> {
     Some(format!("{subdomain}.{namespace}.svc.{cluster_domain}"))
 }
 
-/// The sandbox of a pod, without the handler of its RuntimeClass.
+/// The sandbox of a pod, without the handler of its RuntimeClass and the IDs of its user namespace.
 pub(crate) fn sandbox_config(
     pod: &Pod,
     attempt: u32,
@@ -97,6 +97,8 @@ pub(crate) fn sandbox_config(
             privileged: super::spec::containers(pod).iter().any(privileged),
             resources: pod_resources(pod),
             overhead: overhead_resources(pod),
+            user_namespace: None,
+            selinux: outer.se_linux_options.clone().map(selinux_label),
         },
         runtime_handler: String::new(),
         pod: whose,
@@ -147,6 +149,12 @@ pub(crate) fn container_config(
     inputs: ContainerInputs,
 ) -> Result<ContainerConfig> {
     let spec = &container.spec;
+    if let Some(device) = spec.volume_devices.iter().flatten().next() {
+        return Err(Error::Invalid(format!(
+            "volumeDevices: {:?}: raw block volumes are not supported",
+            device.name
+        )));
+    }
     let security = container_security(pod, container, &inputs.image, inputs.target, &inputs.seccomp)?;
     let lookup = |name: &str| inputs.envs.iter().rev().find(|(k, _)| k == name).map(|(_, v)| v.clone());
     let expanded = |list: &Option<Vec<String>>| list.iter().flatten().map(|t| expand(t, lookup)).collect();

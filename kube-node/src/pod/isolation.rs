@@ -3,18 +3,43 @@
 
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{apparmor, spec::PodContainer};
+use super::{
+    apparmor,
+    security::{has_own_users, has_strict_groups},
+    spec::PodContainer,
+};
 use crate::{
     Error, Result,
-    seam::{ContainerSecurity, Isolation, SecurityProfile},
+    seam::{ContainerSecurity, Isolation, SeLinuxLabel, SecurityProfile},
 };
+
+/// Why a pod is for another operating system, if so: upstream's reason and message.
+pub(crate) fn os_refusal(pod: &Pod) -> Option<(&'static str, String)> {
+    let label = pod.metadata.labels.as_ref().and_then(|labels| labels.get("kubernetes.io/os"));
+    let field = pod.spec.as_ref().and_then(|spec| spec.os.as_ref());
+    let (reason, why) = match (label, field) {
+        (Some(os), _) if os != "linux" => {
+            ("PodOSSelectorNodeLabelDoesNotMatch", "the `kubernetes.io/os` label doesn't match node label")
+        }
+        (_, Some(os)) if os.name != "linux" => ("PodOSNotSupported", "the OS field doesn't match node OS"),
+        _ => return None,
+    };
+    Some((reason, format!("Failed to admit pod as {why}")))
+}
+
+/// Why a pod cannot have its `supplementalGroupsPolicy`, if so: upstream's reason and message.
+pub(crate) fn groups_refusal(pod: &Pod, given: Isolation) -> Option<(&'static str, String)> {
+    let message = "SupplementalGroupsPolicy=Strict is not supported in this node";
+    (has_strict_groups(pod) && !given.strict_groups)
+        .then(|| ("SupplementalGroupsPolicyNotSupported", message.to_owned()))
+}
 
 /// Checks what concerns the whole pod; `handler` is that of its RuntimeClass.
 pub(crate) fn check_pod(pod: &Pod, handler: &str, given: Isolation) -> Result<()> {
     if !handler.is_empty() && !given.handlers {
         return Err(Error::Invalid(format!("RuntimeHandler {handler:?} not supported")));
     }
-    if pod.spec.as_ref().and_then(|spec| spec.host_users) == Some(false) {
+    if has_own_users(pod) && !given.user_namespaces {
         let who = match handler {
             "" => "runtime".to_owned(),
             handler => format!("RuntimeClass handler {handler:?}"),
@@ -40,7 +65,20 @@ pub(crate) fn check_container(
     if apparmor::is_asked_for(pod, &container.spec) && !given.apparmor {
         return lacks("AppArmor");
     }
-    Ok(())
+    groups_refusal(pod, given).map_or(Ok(()), |(_, message)| Err(Error::Invalid(message)))
+}
+
+/// Checks a container's SELinux label, which means nothing where the machine has no SELinux.
+pub(crate) fn check_selinux(
+    security: &ContainerSecurity,
+    given: Isolation,
+    enabled: impl FnOnce() -> bool,
+) -> Result<()> {
+    let is_asked_for = security.selinux.as_ref().is_some_and(|label| *label != SeLinuxLabel::default());
+    match is_asked_for && !given.selinux && enabled() {
+        true => Err(Error::Invalid("the runtime does not support SELinux labels".to_owned())),
+        false => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -76,6 +114,20 @@ mod tests {
             let found = check_pod(&pod(&json!({"containers": [], "hostUsers": host_users})), handler, given);
             assert_eq!(found.err().map(|e| e.to_string()).unwrap_or_default(), expected);
         }
+    }
+
+    #[test]
+    fn a_label_is_refused_where_it_would_count_and_is_not_applied() {
+        let selinux = Some(SeLinuxLabel { level: "s0:c1".into(), ..SeLinuxLabel::default() });
+        let (security, applies) = (
+            ContainerSecurity { selinux, ..ContainerSecurity::default() },
+            Isolation { selinux: true, ..all() },
+        );
+        let cases = [(all(), true), (all(), false), (applies, true)];
+        assert_eq!(
+            cases.map(|(given, enabled)| check_selinux(&security, given, || enabled).is_ok()),
+            [false, true, true]
+        );
     }
 
     #[test]

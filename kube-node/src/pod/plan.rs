@@ -10,6 +10,7 @@ use super::{
     observed::{Busy, Memory, Observed, Volumes, is_alive},
     phase::{is_final, phase},
     resize,
+    security::has_own_users,
     spec::{Kind, PodContainer, RestartPolicy, pod_policy},
     stop::{Order, forget, stop, stop_one},
 };
@@ -165,6 +166,10 @@ fn push_unless_busy(input: &Input<'_>, plan: &mut Plan, key: Busy, action: Actio
 fn run(input: &Input<'_>, plan: &mut Plan) {
     remove_old(input, plan);
     mount(input, plan);
+    // The IDs of a user namespace come with the pod's directory.
+    if has_own_users(input.pod) && input.memory.volumes != Volumes::Mounted {
+        return;
+    }
     let Some(sandbox) = input.observed.ready_sandbox() else {
         return new_sandbox(input, plan);
     };

@@ -2,12 +2,17 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use k8s_openapi::api::core::v1::{AppArmorProfile, Pod, PodSecurityContext, SeccompProfile, SecurityContext};
+use k8s_openapi::api::core::v1::{
+    AppArmorProfile, Pod, PodSecurityContext, SELinuxOptions, SeccompProfile, SecurityContext,
+};
 
 use super::{apparmor, spec::PodContainer};
 use crate::{
     Error, Result,
-    seam::{Capabilities, ContainerSecurity, ImageStatus, NamespaceMode, Namespaces, SecurityProfile},
+    seam::{
+        Capabilities, ContainerSecurity, ImageStatus, NamespaceMode, Namespaces, SeLinuxLabel,
+        SecurityProfile,
+    },
 };
 
 const MASKED: [&str; 11] = [
@@ -37,6 +42,24 @@ pub(crate) struct SeccompRules {
 /// The pod-level context.
 pub(crate) fn pod_context(pod: &Pod) -> PodSecurityContext {
     pod.spec.as_ref().and_then(|s| s.security_context.clone()).unwrap_or_default()
+}
+
+/// `supplementalGroupsPolicy: Strict`.
+pub(crate) fn has_strict_groups(pod: &Pod) -> bool {
+    let context = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
+    context.is_some_and(|context| context.supplemental_groups_policy.as_deref() == Some("Strict"))
+}
+
+/// `hostUsers: false`.
+pub(crate) fn has_own_users(pod: &Pod) -> bool {
+    pod.spec.as_ref().and_then(|spec| spec.host_users) == Some(false)
+}
+
+/// `seLinuxOptions` as the runtime's value.
+pub(crate) fn selinux_label(options: SELinuxOptions) -> SeLinuxLabel {
+    let [user, role, kind, level] =
+        [options.user, options.role, options.type_, options.level].map(Option::unwrap_or_default);
+    SeLinuxLabel { user, role, kind, level }
 }
 
 /// Which namespaces the pod shares with the host and its containers with each other.
@@ -84,6 +107,9 @@ pub(crate) fn container_security(
         run_as_group: own.run_as_group.or(outer.run_as_group),
         run_as_username: None,
         supplemental_groups,
+        strict_groups: has_strict_groups(pod),
+        apparmor_optional: !apparmor::is_asked_for(pod, &container.spec),
+        selinux: own.se_linux_options.or(outer.se_linux_options.clone()).map(selinux_label),
         readonly_rootfs: own.read_only_root_filesystem.unwrap_or_default(),
         no_new_privs: own.allow_privilege_escalation == Some(false),
         seccomp: seccomp(own.seccomp_profile.as_ref().or(outer.seccomp_profile.as_ref()), rules)?,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{NamespaceMode, Namespaces, SandboxId, SecurityProfile};
+use super::{NamespaceMode, Namespaces, SandboxId, SeLinuxLabel, SecurityProfile};
 
 /// The runtime's name for a container: opaque, unique on the node for as long as the container exists.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -79,6 +79,24 @@ pub struct Mount {
     pub propagation: MountPropagation,
     /// Whether to relabel for SELinux.
     pub selinux_relabel: bool,
+    /// In a pod with a user namespace: whether the files belong to the host's IDs for the pod's users already, so that the mount is not idmapped.
+    #[serde(default)]
+    pub host_ids: bool,
+    /// An image to mount read-only instead of `host_path`. Runtimes that do so say it in [`Isolation`](super::Isolation).
+    #[serde(default)]
+    pub image: Option<ImageMount>,
+}
+
+/// An image as a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ImageMount {
+    /// The image reference that `pull` or `status` returned.
+    pub image: ImageRef,
+    /// The image as the user wrote it.
+    pub user_image: String,
+    /// The part of it to mount, which has to exist; empty for all.
+    pub sub_path: PathBuf,
 }
 
 /// Mount propagation as in `pod.spec.containers[].volumeMounts[].mountPropagation`.
@@ -183,6 +201,10 @@ pub struct ContainerSecurity {
     pub run_as_username: Option<String>,
     /// Added to the groups that the image gives the user.
     pub supplemental_groups: Vec<i64>,
+    /// Whether the user gets none of the groups that the image gives it (`supplementalGroupsPolicy: Strict`). Runtimes that apply it say so in
+    /// [`Isolation`](super::Isolation).
+    #[serde(default)]
+    pub strict_groups: bool,
     /// Whether the root file system is read-only.
     pub readonly_rootfs: bool,
     /// `no_new_privs`.
@@ -191,6 +213,12 @@ pub struct ContainerSecurity {
     pub seccomp: SecurityProfile,
     /// AppArmor; ignored where the kernel has none. `RuntimeDefault` also when the pod says nothing.
     pub apparmor: SecurityProfile,
+    /// Whether the pod has not asked for `apparmor`, so that the container may run without where it cannot be applied.
+    #[serde(default)]
+    pub apparmor_optional: bool,
+    /// The SELinux label; ignored where the kernel has none. Runtimes that apply it say so in [`Isolation`](super::Isolation).
+    #[serde(default)]
+    pub selinux: Option<SeLinuxLabel>,
     /// Hidden paths.
     pub masked_paths: Vec<String>,
     /// Read-only paths.

@@ -29,12 +29,12 @@ mod sysctl;
 pub use cgroup::CgroupDriver;
 pub use container::{
     Capabilities, ContainerConfig, ContainerFilter, ContainerId, ContainerLinux, ContainerReason,
-    ContainerSecurity, ContainerState, ContainerStats, ContainerStatus, Device, ImageRef, Mount,
+    ContainerSecurity, ContainerState, ContainerStats, ContainerStatus, Device, ImageMount, ImageRef, Mount,
     MountPropagation, Resources,
 };
 pub use event::{RuntimeEvent, RuntimeEventKind};
 pub use image::{FsUsage, ImageService, ImageStatus, RegistryAuth};
-pub use isolation::Isolation;
+pub use isolation::{IdRange, Isolation, SeLinuxLabel};
 pub use network::{Bandwidth, NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork};
 pub use runtime::{Runtime, RuntimeInfo};
 pub use sandbox::{

@@ -123,6 +123,11 @@ pub trait Runtime: Send + Sync {
         Ok(Isolation::default())
     }
 
+    /// The names of the runtime's handlers, which the node's status lists with their features. By default only the empty one, of the default handler.
+    async fn handlers(&self) -> Result<Vec<String>> {
+        Ok(vec![String::new()])
+    }
+
     /// Whether containers get their [`cdi_devices`](ContainerConfig::cdi_devices); a name that nothing is known of fails the container then. By default they
     /// do not, and the agent makes no container that should have some: it would run without them.
     fn knows_cdi(&self) -> bool {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::Resources;
+use super::{IdRange, Resources, SeLinuxLabel};
 
 /// The runtime's name for a sandbox: opaque, unique on the node for as long as the sandbox exists.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -85,6 +85,12 @@ pub struct SandboxLinux {
     pub resources: Resources,
     /// What the sandbox itself costs (RuntimeClass overhead).
     pub overhead: Resources,
+    /// The IDs of the pod's own user namespace; `None` for the host's. Runtimes that apply it say so in [`Isolation`](super::Isolation).
+    #[serde(default)]
+    pub user_namespace: Option<IdRange>,
+    /// The pod's SELinux label.
+    #[serde(default)]
+    pub selinux: Option<SeLinuxLabel>,
 }
 
 /// Which namespace a pod or container lives in.

@@ -92,6 +92,9 @@ fn projection(
     inputs: &Inputs,
     out: &mut Payload,
 ) -> Result<()> {
+    if part.cluster_trust_bundle.is_some() || part.pod_certificate.is_some() {
+        return Err(Error::Unsupported("projecting a clusterTrustBundle or podCertificate"));
+    }
     if let Some(source) = &part.config_map {
         let keys = Keys::new(source.items.as_deref(), mode, source.optional);
         keys.pick("configmap", &source.name, config_map(inputs, &source.name), out)?;

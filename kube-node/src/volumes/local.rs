@@ -46,7 +46,7 @@ impl Kind {
     }
 
     /// Whether the files may be secrets, which belong on no disk.
-    fn is_secret(self) -> bool {
+    pub(super) fn is_secret(self) -> bool {
         matches!(self, Self::Secret | Self::Projected)
     }
 }

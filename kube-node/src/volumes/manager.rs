@@ -24,6 +24,7 @@ use super::{
     ownership::Group,
     sources::Sources,
     teardown::{remove_pod_dir, unmount_below},
+    users,
 };
 use crate::{
     Clock, Error, Result,
@@ -31,9 +32,10 @@ use crate::{
     objects::Objects,
     pod::{
         fields::FieldContext,
+        security::has_own_users,
         spec::{pod_ref, spec_of},
     },
-    seam::StoragePlugin,
+    seam::{IdRange, StoragePlugin},
 };
 
 /// A mounted volume.
@@ -60,6 +62,8 @@ pub(crate) struct Mounted {
     pub(crate) volumes: BTreeMap<String, HostVolume>,
     /// When some content should be renewed (tokens).
     pub(crate) renew: Option<Timestamp>,
+    /// The IDs of the pod's user namespace, if it has one.
+    pub(crate) users: Option<IdRange>,
 }
 
 /// Makes volumes. All methods are idempotent, so mounting again brings content up to date.
@@ -110,21 +114,29 @@ impl VolumeManager {
     /// Mounts all volumes, or brings them up to date. The error names the volume, as upstream's event does.
     pub(crate) async fn mount(&self, pod: &Pod, fields: FieldContext) -> Result<Mounted> {
         if self.config.files == Files::Skip {
-            return Ok(Mounted::default());
+            return Ok(Mounted {
+                users: has_own_users(pod).then_some(users::SIMULATED),
+                ..Mounted::default()
+            });
         }
         let dirs = self.dirs(&pod_ref(pod).uid);
         self.close().await?;
-        let root = dirs.root().to_owned();
-        blocking(move || dirs::make(&root).map_err(io("create", &root))).await?;
+        let (own, has_users) = (dirs.clone(), has_own_users(pod));
+        let users = blocking(move || {
+            dirs::make(own.root()).map_err(io("create", own.root()))?;
+            has_users.then(|| users::allocate(&own)).transpose()
+        });
+        let users = users.await?;
         let spec = spec_of(pod);
         let volumes = spec.volumes.as_deref().unwrap_or_default();
         let (inputs, renew) = self.sources.inputs(pod, volumes, fields).await?;
-        let mut mounted = Mounted { renew, ..Mounted::default() };
-        for volume in volumes {
+        let mut mounted = Mounted { renew, users, ..Mounted::default() };
+        // The runtime mounts images.
+        for volume in volumes.iter().filter(|volume| volume.image.is_none()) {
             let failed = |e: Error| {
                 Error::Failed(format!("MountVolume.SetUp failed for volume {:?} : {e}", volume.name))
             };
-            let host = self.mount_one(pod, volume, &dirs, &inputs).await.map_err(failed)?;
+            let host = self.mount_one(pod, volume, &dirs, &inputs, users).await.map_err(failed)?;
             mounted.volumes.insert(volume.name.clone(), host);
         }
         Ok(mounted)
@@ -136,10 +148,17 @@ impl VolumeManager {
         volume: &Volume,
         dirs: &PodDirs,
         inputs: &Inputs,
+        users: Option<IdRange>,
     ) -> Result<HostVolume> {
         let group = Group::of(pod).map(|group| group.id);
-        if let Some(files) = payload(pod, volume, inputs)? {
+        let shift = users::shift_in_memory(users);
+        let shifted = |id: Option<u32>| shift.map_or(id, |range| range.on_host(id?));
+        if let Some(mut files) = payload(pod, volume, inputs)? {
             let kind = Kind::of(volume);
+            let group = if kind.is_secret() { shifted(group) } else { group };
+            if kind.is_secret() && shift.is_some() {
+                files.values_mut().for_each(|file| file.owner = shifted(file.owner.or(Some(0))));
+            }
             let (path, now) = (dirs.volume(kind.name(), &volume.name), self.clock.now());
             let target = path.clone();
             blocking(move || local::files(&target, kind, &files, group, now)).await?;
@@ -148,6 +167,7 @@ impl VolumeManager {
         if let Some(source) = &volume.empty_dir {
             let path = dirs.volume("empty-dir", &volume.name);
             let (target, medium) = (path.clone(), local::medium(source, pod, &inputs.fields)?);
+            let group = if medium.is_some() { shifted(group) } else { group };
             blocking(move || local::empty_dir(&target, medium.as_ref(), group)).await?;
             return Ok(HostVolume { path, writer: Writer::Containers });
         }

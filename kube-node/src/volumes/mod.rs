@@ -36,6 +36,7 @@ mod teardown;
 mod tests;
 mod token;
 mod usage;
+mod users;
 mod work;
 
 pub(crate) use attached::Attached;
@@ -45,7 +46,7 @@ pub(crate) use dirs::{PodDirs, keep_private, make as make_private};
 pub(crate) use files::open_shared;
 pub(crate) use locks::Locks;
 pub(crate) use manager::{Mounted, VolumeManager};
-pub(crate) use mounts::container_mounts;
+pub(crate) use mounts::{container_mounts, image_source};
 pub(crate) use notes::in_use;
 pub use persistent::VolumeFolders;
 pub(crate) use usage::{Content, content, places};

@@ -7,13 +7,13 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use k8s_openapi::api::core::v1::{Container, Pod, VolumeMount};
+use k8s_openapi::api::core::v1::{Container, ImageVolumeSource, Pod, Volume, VolumeMount};
 
 use super::{
     Mounted, PodDirs, files,
     folder::Folder,
     manager::{HostVolume, Writer},
-    places, subpath,
+    places, subpath, users,
 };
 use crate::{
     Error, Result, dns,
@@ -22,7 +22,7 @@ use crate::{
         expand::expand,
         spec::{host_network, spec_of},
     },
-    seam::{Mount, MountPropagation},
+    seam::{ImageMount, Mount, MountPropagation},
 };
 
 /// All mounts of an instance of a container, with `/etc/hosts` and the file for its last words; makes those files. Blocking.
@@ -42,6 +42,10 @@ pub(crate) fn container_mounts(
     super::dirs::make(&dirs.containers()).map_err(Error::io("create a directory for containers"))?;
     let mut mounts = Vec::new();
     for (index, wanted) in container.volume_mounts.iter().flatten().enumerate() {
+        if let Some(source) = image_source(pod, &wanted.name) {
+            mounts.push(image_mount(wanted, source, envs)?);
+            continue;
+        }
         let volume = mounted.volumes.get(&wanted.name);
         let volume = volume.ok_or_else(|| {
             Error::Invalid(format!(
@@ -50,7 +54,9 @@ pub(crate) fn container_mounts(
             ))
         })?;
         let place = dirs.subpaths().join(&wanted.name).join(&container.name).join(index.to_string());
-        mounts.push(Wanted { mount: wanted, container: &container.name, place }.resolve(volume, envs)?);
+        let mount = Wanted { mount: wanted, container: &container.name, place }.resolve(volume, envs)?;
+        let host_ids = users::shift_in_memory(mounted.users).is_some() && is_in_memory(pod, &wanted.name);
+        mounts.push(Mount { host_ids, ..mount });
     }
     let taken = |path: &str, mounts: &[Mount]| mounts.iter().any(|m| m.container_path == Path::new(path));
     if !taken("/etc/hosts", &mounts) {
@@ -64,6 +70,38 @@ pub(crate) fn container_mounts(
     }
     places::make_all(mounted.volumes.values(), &mounts);
     Ok(mounts)
+}
+
+/// The image that a volume of the pod is, if it is one.
+pub(crate) fn image_source<'a>(pod: &'a Pod, volume: &str) -> Option<&'a ImageVolumeSource> {
+    volume_of(pod, volume)?.image.as_ref()
+}
+
+fn volume_of<'a>(pod: &'a Pod, name: &str) -> Option<&'a Volume> {
+    pod.spec.as_ref()?.volumes.as_ref()?.iter().find(|volume| volume.name == name)
+}
+
+/// Whether the agent has made a volume of memory.
+fn is_in_memory(pod: &Pod, volume: &str) -> bool {
+    volume_of(pod, volume).is_some_and(|volume| {
+        let medium = volume.empty_dir.as_ref().and_then(|source| source.medium.as_deref());
+        volume.secret.is_some()
+            || volume.projected.is_some()
+            || medium.is_some_and(|medium| !medium.is_empty())
+    })
+}
+
+/// A mount of an image, which is known by the user's name for it until it has been pulled.
+fn image_mount(wanted: &VolumeMount, source: &ImageVolumeSource, envs: &[(String, String)]) -> Result<Mount> {
+    let (user_image, sub_path) =
+        (source.reference.clone().unwrap_or_default(), sub_path(wanted, envs)?.unwrap_or_default().into());
+    let image = Some(ImageMount { image: String::new(), user_image, sub_path });
+    Ok(Mount {
+        container_path: Path::new("/").join(&wanted.mount_path),
+        read_only: true,
+        image,
+        ..Mount::default()
+    })
 }
 
 /// A mount that a container asks for.
@@ -92,7 +130,7 @@ impl Wanted<'_> {
             read_only: volume.writer != Writer::Containers || wanted.read_only.unwrap_or_default(),
             recursive_read_only: wanted.recursive_read_only.as_deref() == Some("Enabled"),
             propagation,
-            selinux_relabel: false,
+            ..Mount::default()
         })
     }
 

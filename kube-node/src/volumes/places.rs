@@ -17,7 +17,9 @@ const RUNTIMES: [&str; 2] = ["/etc/hostname", "/etc/resolv.conf"];
 /// Makes the mount points that a container needs inside volumes that only the agent writes: a runtime makes all others by itself. What cannot be made
 /// is the runtime's to tell.
 pub(super) fn make_all<'a>(volumes: impl Iterator<Item = &'a HostVolume> + Clone, mounts: &[Mount]) {
-    let own = mounts.iter().map(|mount| (mount.container_path.as_path(), mount.host_path.is_dir()));
+    let own = mounts
+        .iter()
+        .map(|mount| (mount.container_path.as_path(), mount.image.is_some() || mount.host_path.is_dir()));
     let inner: Vec<(&Path, bool)> = own.chain(RUNTIMES.map(|path| (Path::new(path), false))).collect();
     let is_agents = |mount: &&Mount| {
         volumes.clone().any(|volume| volume.writer == Writer::Agent && volume.path == mount.host_path)

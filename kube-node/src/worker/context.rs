@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, path::Path, sync::Arc};
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -22,11 +22,13 @@ use crate::{
     pod::{
         apparmor,
         fields::FieldContext,
+        isolation,
         kept::{Kept, Outline},
         observed::Ending,
         place::{asks_for_labels, is_wanted},
         ports, pressure,
         resize::Refusal,
+        security::has_strict_groups,
         status::NodeFacts,
         sysctl,
     },
@@ -123,8 +125,15 @@ impl Context {
 
     /// Why the node is not one that a pod asks for, if so: upstream's reason and message. Labels count as the API server has them now:
     /// they may be younger than what this node was told last.
-    pub(crate) async fn misplaced(&self, spec: &PodSpec) -> Option<(&'static str, String)> {
-        let name = &self.config.node_name;
+    pub(crate) async fn misplaced(&self, pod: &Pod) -> Option<(&'static str, String)> {
+        // A runtime that does not answer now is asked again before each container.
+        if has_strict_groups(pod)
+            && let Ok(given) = self.runtime.isolation("").await
+            && let Some(refusal) = isolation::groups_refusal(pod, given)
+        {
+            return Some(refusal);
+        }
+        let (name, spec) = (&self.config.node_name, pod.spec.as_ref()?);
         let labels = if asks_for_labels(spec) { self.labels().await } else { BTreeMap::new() };
         let message = "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector";
         (!is_wanted(spec, name, &labels)).then(|| ("NodeAffinity", message.to_owned()))
@@ -143,6 +152,9 @@ impl Context {
 
     /// Why a pod asks for something that no pod of this node gets, if so: upstream's reason and message.
     pub(crate) fn forbidden(&self, pod: &Pod) -> Option<(&'static str, String)> {
+        if let Some(refusal) = isolation::os_refusal(pod) {
+            return Some(refusal);
+        }
         let text = sysctl::refusal(pod, &self.config.allowed_unsafe_sysctls, Version::running());
         let sysctl = text.map(|text| (sysctl::FORBIDDEN, text));
         // The machine does not matter to pods of which nothing runs on it.

@@ -143,8 +143,10 @@ impl Worker {
 
     /// Ends a new pod that does not want to be here, or whose devices others have.
     async fn check_place(&mut self) {
-        let Some(spec) = self.pod.spec.as_ref().filter(|_| self.unplaced) else { return };
-        let refusal = match self.context.misplaced(spec).await {
+        if !self.unplaced {
+            return;
+        }
+        let refusal = match self.context.misplaced(&self.pod).await {
             Some(refusal) => Some(refusal),
             None => {
                 let admitted = self.context.devices.admit(&self.pod).await;

@@ -5,6 +5,7 @@ mod context;
 mod driver;
 mod hooks;
 mod lifecycle;
+mod mounts;
 mod ops;
 mod pull;
 mod report;

@@ -18,6 +18,7 @@ use crate::{
         names,
         observed::Busy,
         plan::Action,
+        security::has_own_users,
         spec::{PodContainer, pod_ref},
     },
     seam::{ContainerId, SandboxConfig, SandboxId, SandboxStatus},
@@ -72,6 +73,13 @@ impl Subject {
         }
         config.linux.cgroup_parent = context.config.cgroup(&config.linux.cgroup_parent);
         config.linux.resources = context.pod_resources(&self.pod);
+        config.linux.user_namespace = self.mounted.users;
+        if has_own_users(&self.pod) && self.mounted.users.is_none() {
+            return Err(Error::Unavailable {
+                what: "user namespace",
+                reason: "the pod has no IDs yet".to_owned(),
+            });
+        }
         let root = context.config.root_dir.to_string_lossy().into_owned();
         config.annotations.insert(names::AGENT_ROOT.to_owned(), root);
         Ok(SandboxConfig { runtime_handler, ..config })

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 
-use super::{claims, hooks, ops::Subject, pull, resize, resources};
+use super::{claims, hooks, mounts, ops::Subject, pull, resize, resources};
 use crate::{
     Error,
     config::{Config, Files},
     env::{self, EnvContext},
     events::Level,
+    kernel,
     objects::Reference,
     pod::{
         config::{ContainerInputs, container_config},
-        isolation::check_container,
+        isolation::{check_container, check_selinux},
         mirror::is_static,
         security::SeccompRules,
         spec::{PodContainer, pod_ref},
@@ -58,8 +59,14 @@ pub(super) async fn start(
         say(Level::Warning, "Failed", format!("Error: {error}"));
         StartError::new(reason, error.to_string())
     };
-    let image = match pull::ensure(subject, container).await {
-        Ok(image) => image,
+    let pulled = async {
+        Ok::<_, StartError>((
+            pull::ensure(subject, container).await?,
+            mounts::pull_images(subject, container).await?,
+        ))
+    };
+    let (image, images) = match pulled.await {
+        Ok(pulled) => pulled,
         Err(error) => {
             say(Level::Warning, "Failed", format!("Error: {}", error.reason));
             return Err(error);
@@ -67,7 +74,8 @@ pub(super) async fn start(
     };
     let config = configure(subject, container, attempt, image).await;
     let config = config.map_err(|e| failed("CreateContainerConfigError", e))?;
-    let id = create(subject, container, &config).await.map_err(|e| failed("CreateContainerError", e))?;
+    let id =
+        create(subject, container, config, &images).await.map_err(|e| failed("CreateContainerError", e))?;
     say(Level::Normal, "Created", "Container created".to_owned());
     let runtime = &subject.context.runtime;
     let started = subject.context.metrics.operation("start_container", runtime.start_container(&id));
@@ -86,7 +94,8 @@ pub(super) async fn start(
 async fn create(
     subject: &Subject,
     container: &PodContainer,
-    config: &ContainerConfig,
+    mut config: ContainerConfig,
+    images: &mounts::Images,
 ) -> Result<ContainerId, Error> {
     let sandbox = subject.sandbox.as_ref();
     let sandbox = sandbox.ok_or(Error::Unavailable { what: "sandbox", reason: "it is gone".to_owned() })?;
@@ -94,10 +103,12 @@ async fn create(
     let runtime = &subject.context.runtime;
     let given = runtime.isolation(&sandbox_config.runtime_handler).await?;
     check_container(&subject.pod, container, &config.linux.security, given)?;
+    check_selinux(&config.linux.security, given, kernel::has_selinux)?;
+    mounts::fit(&mut config.mounts, &container.spec, images, given)?;
     if config.attempt > 0 {
         resize::before_restart(subject).await;
     }
-    let created = runtime.create_container(&sandbox.id, config, &sandbox_config);
+    let created = runtime.create_container(&sandbox.id, &config, &sandbox_config);
     subject.context.metrics.operation("create_container", created).await
 }
 

@@ -5,7 +5,7 @@ use cri_client::v1;
 use super::{linux, look::time};
 use crate::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus, Device,
-    Mount, MountPropagation, SandboxId,
+    IdRange, Mount, MountPropagation, SandboxId,
 };
 
 /// What a container shall be.
@@ -41,6 +41,18 @@ pub(super) fn config(from: &ContainerConfig) -> v1::ContainerConfig {
     }
 }
 
+/// Puts a container, and the mounts of it that are idmapped, into its pod's user namespace.
+pub(super) fn map_ids(made: &mut v1::ContainerConfig, from: &ContainerConfig, users: IdRange) {
+    let users = linux::user_namespace(users);
+    for (made, _) in made.mounts.iter_mut().zip(&from.mounts).filter(|(_, mount)| !mount.host_ids) {
+        (made.uid_mappings, made.gid_mappings) = (users.uids.clone(), users.gids.clone());
+    }
+    let security = made.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
+    if let Some(namespaces) = security.and_then(|security| security.namespace_options.as_mut()) {
+        namespaces.userns_options = Some(users);
+    }
+}
+
 fn mount(from: &Mount) -> v1::Mount {
     let propagation = match from.propagation {
         MountPropagation::Private => v1::MountPropagation::PropagationPrivate,
@@ -54,6 +66,16 @@ fn mount(from: &Mount) -> v1::Mount {
         selinux_relabel: from.selinux_relabel,
         propagation: propagation.into(),
         recursive_read_only: from.recursive_read_only,
+        image: from.image.as_ref().map(|mount| v1::ImageSpec {
+            image: mount.image.clone(),
+            user_specified_image: mount.user_image.clone(),
+            ..Default::default()
+        }),
+        image_sub_path: from
+            .image
+            .as_ref()
+            .map(|mount| mount.sub_path.to_string_lossy().into_owned())
+            .unwrap_or_default(),
         ..Default::default()
     }
 }

@@ -35,8 +35,19 @@ impl CriRuntime {
     }
 
     /// What a container shall be. Runtimes refuse a group without a user, so the image's is named then.
-    pub(super) async fn container_config(&self, from: &ContainerConfig) -> Result<v1::ContainerConfig> {
+    pub(super) async fn container_config(
+        &self,
+        from: &ContainerConfig,
+        pod: &SandboxConfig,
+    ) -> Result<v1::ContainerConfig> {
+        if from.mounts.iter().any(|mount| mount.recursive_read_only || mount.image.is_some()) {
+            let features = self.features().await?;
+            from.mounts.iter().try_for_each(|mount| features.check(mount, &pod.runtime_handler))?;
+        }
         let mut made = container::config(from);
+        if let Some(users) = pod.linux.user_namespace {
+            container::map_ids(&mut made, from, users);
+        }
         if let Some(linux) = &mut made.linux {
             linux.resources = linux.resources.take().map(without_swap);
         }

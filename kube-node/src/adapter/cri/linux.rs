@@ -3,7 +3,10 @@
 use cri_client::v1;
 
 use crate::cgroups::page_size;
-use crate::seam::{Capabilities, ContainerSecurity, NamespaceMode, Namespaces, Resources, SecurityProfile};
+use crate::seam::{
+    Capabilities, ContainerSecurity, IdRange, NamespaceMode, Namespaces, Resources, SeLinuxLabel,
+    SecurityProfile,
+};
 
 /// Limits; what is `None` stays 0, which CRI reads as "leave it alone".
 pub(super) fn resources(from: &Resources) -> v1::LinuxContainerResources {
@@ -60,6 +63,11 @@ pub(super) fn container_security(from: &ContainerSecurity) -> v1::LinuxContainer
         },
         readonly_rootfs: from.readonly_rootfs,
         supplemental_groups: from.supplemental_groups.clone(),
+        supplemental_groups_policy: match from.strict_groups {
+            true => v1::SupplementalGroupsPolicy::Strict.into(),
+            false => v1::SupplementalGroupsPolicy::Merge.into(),
+        },
+        selinux_options: from.selinux.as_ref().map(selinux),
         no_new_privs: from.no_new_privs,
         masked_paths: from.masked_paths.clone(),
         readonly_paths: from.readonly_paths.clone(),
@@ -101,6 +109,18 @@ pub(super) fn namespaces(from: &Namespaces) -> v1::NamespaceOption {
         target_id,
         ..Default::default()
     }
+}
+
+/// A pod's own user namespace.
+pub(super) fn user_namespace(IdRange { host_id, length }: IdRange) -> v1::UserNamespace {
+    let ids = vec![v1::IdMapping { host_id, container_id: 0, length }];
+    v1::UserNamespace { mode: v1::NamespaceMode::Pod.into(), uids: ids.clone(), gids: ids }
+}
+
+/// An SELinux label.
+pub(super) fn selinux(from: &SeLinuxLabel) -> v1::SeLinuxOption {
+    let SeLinuxLabel { user, role, kind, level } = from.clone();
+    v1::SeLinuxOption { user, role, r#type: kind, level }
 }
 
 /// A seccomp profile.

@@ -85,7 +85,7 @@ impl Runtime for CriRuntime {
     ) -> Result<ContainerId> {
         let request = v1::CreateContainerRequest {
             pod_sandbox_id: sandbox.0.clone(),
-            config: Some(self.container_config(config).await?),
+            config: Some(self.container_config(config, sandbox_config).await?),
             sandbox_config: Some(self.sandbox_config(sandbox_config, self.cgroup_driver().await?)),
         };
         match self.client().create_container(request).await.map_err(about("sandbox", &sandbox.0)) {
@@ -202,15 +202,13 @@ impl Runtime for CriRuntime {
         Arc::new(self.clone())
     }
 
-    /// What the protocol carries; runtimes refuse what they cannot do.
-    async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        Ok(Isolation {
-            seccomp: true,
-            apparmor: true,
-            handlers: true,
-            shared: true,
-            cgroups: Some(self.cgroup_driver().await?),
-        })
+    async fn isolation(&self, handler: &str) -> Result<Isolation> {
+        let cgroups = Some(self.cgroup_driver().await?);
+        Ok(Isolation { cgroups, ..self.features().await?.isolation(handler) })
+    }
+
+    async fn handlers(&self) -> Result<Vec<String>> {
+        Ok(self.features().await?.handlers())
     }
 
     /// A runtime that is too old for them (containerd before 1.7) leaves them out without a word.

@@ -31,7 +31,11 @@ pub(super) fn config(from: &SandboxConfig) -> v1::PodSandboxConfig {
 
 fn linux_config(from: &SandboxLinux) -> v1::LinuxPodSandboxConfig {
     let security = v1::LinuxSandboxSecurityContext {
-        namespace_options: Some(linux::namespaces(&from.namespaces)),
+        namespace_options: Some(v1::NamespaceOption {
+            userns_options: from.user_namespace.map(linux::user_namespace),
+            ..linux::namespaces(&from.namespaces)
+        }),
+        selinux_options: from.selinux.as_ref().map(linux::selinux),
         run_as_user: linux::number(from.run_as_user),
         run_as_group: linux::number(from.run_as_group),
         supplemental_groups: from.supplemental_groups.clone(),

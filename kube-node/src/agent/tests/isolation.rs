@@ -174,6 +174,7 @@ async fn security_48_a_runtime_that_knows_no_isolation_runs_no_pod_that_asks_for
     for (name, asks_for) in [
         ("plain", json!({})),
         ("class", json!({"runtimeClassName": "gvisor"})),
+        ("strict", json!({"securityContext": {"supplementalGroupsPolicy": "Strict"}})),
         ("users", json!({"hostUsers": false})),
         ("seccomp", json!({"securityContext": {"seccompProfile": {"type": "RuntimeDefault"}}})),
         ("apparmor", json!({"securityContext": {"appArmorProfile": {"type": "RuntimeDefault"}}})),
@@ -181,6 +182,8 @@ async fn security_48_a_runtime_that_knows_no_isolation_runs_no_pod_that_asks_for
         cluster.api.put("pods", pod_with(name, asks_for));
     }
     cluster.until("plain", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    let strict = cluster.until("strict", "rejected", |p| phase(p) == "Failed").await;
+    assert_eq!(strict["status"]["reason"], "SupplementalGroupsPolicyNotSupported");
     for name in ["seccomp", "apparmor"] {
         let waits = |p: &Value| p["status"]["containerStatuses"][0]["state"]["waiting"].clone();
         let pod = cluster.until(name, "refused", |p| waits(p)["reason"] == "CreateContainerError").await;
@@ -192,4 +195,57 @@ async fn security_48_a_runtime_that_knows_no_isolation_runs_no_pod_that_asks_for
         assert!(said.iter().any(|message| message.ends_with(reason)), "{reason} is in {said:?}");
     }
     assert_eq!(cluster.containers().await.len(), 1, "only the plain one runs");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_for_another_system_is_rejected_and_a_block_device_refused() {
+    let cluster = Cluster::new();
+    cluster.start();
+    for os in ["linux", "windows"] {
+        cluster.api.put("pods", pod_with(os, json!({"os": {"name": os}})));
+    }
+    let mut labelled = pod_with("labelled", json!({}));
+    labelled["metadata"]["labels"] = json!({"kubernetes.io/os": "windows"});
+    cluster.api.put("pods", labelled);
+    let devices = json!([{"name": "d", "devicePath": "/dev/d"}]);
+    cluster.api.put(
+        "pods",
+        pod("block", "Always", json!([{"name": "c", "image": "web", "volumeDevices": devices}])),
+    );
+    cluster.until("linux", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    for (name, reason) in
+        [("windows", "PodOSNotSupported"), ("labelled", "PodOSSelectorNodeLabelDoesNotMatch")]
+    {
+        assert_eq!(
+            cluster.until(name, "rejected", |p| phase(p) == "Failed").await["status"]["reason"],
+            reason
+        );
+    }
+    cluster
+        .until("block", "refused", |p| {
+            p["status"].to_string().contains("raw block volumes are not supported")
+        })
+        .await;
+    assert_eq!(cluster.containers().await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_node_tells_its_runtimes_features_and_pulls_image_volumes_by_their_policy() {
+    let (cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a directory"));
+    let (root_dir, log_dir) = (folder.path().join("root"), folder.path().join("logs"));
+    cluster.start_with(Config { root_dir, log_dir, ..Config::default() }, Vec::new());
+    for policy in ["Always", "Never"] {
+        let container =
+            json!({"name": "c", "image": "web", "volumeMounts": [{"name": "d", "mountPath": "/d"}]});
+        let mut pod = pod(policy, "Always", json!([container]));
+        pod["spec"]["volumes"] =
+            json!([{"name": "d", "image": {"reference": policy.to_lowercase(), "pullPolicy": policy}}]);
+        cluster.api.put("pods", pod);
+    }
+    cluster.until("Always", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    cluster.until("Never", "refused", |p| p["status"].to_string().contains("ErrImageNeverPull")).await;
+    let status = cluster.api.get("nodes", "", "n1").expect("the node")["status"].clone();
+    let features = json!({"recursiveReadOnlyMounts": true, "userNamespaces": true});
+    assert_eq!(status["runtimeHandlers"], json!([{"name": "", "features": features}]));
+    assert_eq!(status["features"], json!({"supplementalGroupsPolicy": true}));
 }

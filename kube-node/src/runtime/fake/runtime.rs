@@ -348,7 +348,17 @@ impl Runtime for FakeRuntime {
 
     /// All of it: what runs nothing keeps every promise about what runs.
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        Ok(Isolation { seccomp: true, apparmor: true, handlers: true, ..Isolation::default() })
+        Ok(Isolation {
+            seccomp: true,
+            apparmor: true,
+            handlers: true,
+            user_namespaces: true,
+            strict_groups: true,
+            selinux: true,
+            recursive_read_only: true,
+            image_volumes: true,
+            ..Isolation::default()
+        })
     }
 
     fn knows_cdi(&self) -> bool {

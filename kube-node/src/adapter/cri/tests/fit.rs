@@ -57,3 +57,30 @@ fn an_image_has_a_user() {
     assert_eq!(user(None, "web"), (None, "web".to_owned()));
     assert_eq!(user(None, ""), (Some(0), String::new()), "without any it is root");
 }
+
+#[test]
+fn a_user_namespace_and_strict_groups_reach_the_runtime() {
+    use crate::adapter::cri::{container, sandbox};
+    use crate::seam::{ContainerConfig, IdRange, Mount, SandboxConfig};
+    let (users, ids) = (
+        IdRange::new(131_072, 65_536),
+        vec![v1::IdMapping { host_id: 131_072, container_id: 0, length: 65_536 }],
+    );
+    let expected =
+        Some(v1::UserNamespace { mode: v1::NamespaceMode::Pod.into(), uids: ids.clone(), gids: ids.clone() });
+    let mut pod = SandboxConfig::default();
+    pod.linux.user_namespace = Some(users);
+    let security = sandbox::config(&pod).linux.unwrap().security_context.unwrap();
+    assert_eq!(security.namespace_options.unwrap().userns_options, expected);
+    let mut config = ContainerConfig {
+        mounts: vec![Mount::default(), Mount { host_ids: true, ..Mount::default() }],
+        ..ContainerConfig::default()
+    };
+    config.linux.security.strict_groups = true;
+    let mut made = container::config(&config);
+    container::map_ids(&mut made, &config, users);
+    assert_eq!([&made.mounts[0].gid_mappings, &made.mounts[1].gid_mappings], [&ids, &Vec::new()]);
+    let security = made.linux.unwrap().security_context.unwrap();
+    assert_eq!(security.supplemental_groups_policy(), v1::SupplementalGroupsPolicy::Strict);
+    assert_eq!(security.namespace_options.unwrap().userns_options, expected);
+}
