@@ -31,6 +31,12 @@ pub(crate) fn has_apparmor() -> bool {
     std::fs::read_to_string("/sys/module/apparmor/parameters/enabled").is_ok_and(|text| text.starts_with('Y'))
 }
 
+/// Whether there are user namespaces, and idmapped mounts as layers of overlayfs.
+pub(crate) fn has_user_namespaces() -> bool {
+    let most = std::fs::read_to_string("/proc/sys/user/max_user_namespaces");
+    Version::running() >= Version(5, 19) && most.is_ok_and(|most| most.trim() != "0")
+}
+
 /// Whether SELinux is there and switched on.
 pub(crate) fn has_selinux() -> bool {
     std::path::Path::new("/sys/fs/selinux/enforce").exists()

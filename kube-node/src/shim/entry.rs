@@ -18,6 +18,7 @@ use super::pause;
 use super::protocol::ShimConfig;
 use super::server::Server;
 use super::sys::{Namespaces, unshare};
+use super::users::UserNamespace;
 use crate::seam::sysctl_file;
 
 /// The name (`argv[0]`) under which a program becomes a supervisor.
@@ -73,12 +74,12 @@ fn prepare(path: &Path) -> io::Result<Server> {
     // The last to go when memory runs out; needs a privilege that not every machine gives.
     let _refused = fs::write("/proc/self/oom_score_adj", "-998");
     std::env::set_current_dir("/")?;
-    namespaces(&config)?;
+    let users = namespaces(&config)?;
     let (_folder, socket) = short_path(&config.dir.join(SOCKET))?;
     let _stale = fs::remove_file(&socket);
     let listener = UnixListener::bind(&socket)?;
     fs::set_permissions(socket, Permissions::from_mode(0o600))?;
-    Server::new(config, listener)
+    Server::new(config, listener, users)
 }
 
 fn join_cgroup(config: &ShimConfig) -> io::Result<()> {
@@ -87,12 +88,16 @@ fn join_cgroup(config: &ShimConfig) -> io::Result<()> {
     hierarchies.join(&config.cgroup, getpid())
 }
 
-fn namespaces(config: &ShimConfig) -> io::Result<()> {
+fn namespaces(config: &ShimConfig) -> io::Result<Option<UserNamespace>> {
     let mut flags = Namespaces::empty();
     flags.set(Namespaces::NEWNET, config.netns.is_some());
     flags.set(Namespaces::NEWIPC, !config.host_ipc);
     flags.set(Namespaces::NEWUTS, config.hostname.is_some());
-    unshare(flags)?;
+    let users = config.users.map(|ids| UserNamespace::create(ids, flags, &config.sysctls)).transpose()?;
+    if users.is_none() {
+        unshare(flags)?;
+        config.sysctls.iter().try_for_each(|(name, value)| set_sysctl(name, value))?;
+    }
     if let Some(netns) = &config.netns {
         File::create(netns)?;
         mount_bind("/proc/thread-self/ns/net", netns)?;
@@ -100,17 +105,16 @@ fn namespaces(config: &ShimConfig) -> io::Result<()> {
     if let Some(hostname) = &config.hostname {
         sethostname(hostname.as_bytes())?;
     }
-    for (name, value) in &config.sysctls {
-        set_sysctl(name, value).map_err(|error| io::Error::other(format!("sysctl {name}: {error}")))?;
-    }
     if config.shared_pid {
         pause::start(&config.dir)?;
     }
-    Ok(())
+    Ok(users)
 }
 
-fn set_sysctl(name: &str, value: &str) -> io::Result<()> {
-    fs::write(sysctl_file(name).ok_or(io::ErrorKind::InvalidInput)?, value)
+pub(super) fn set_sysctl(name: &str, value: &str) -> io::Result<()> {
+    let file = sysctl_file(name).ok_or_else(|| io::ErrorKind::InvalidInput.into());
+    file.and_then(|file| fs::write(file, value))
+        .map_err(|error| io::Error::other(format!("sysctl {name}: {error}")))
 }
 
 /// A path of at most a socket address's 107 bytes that leads to `path`, valid while the returned folder is open.

@@ -27,6 +27,7 @@
 //! | [`oci`] | what a supervisor reads of the OCI runtime specification |
 //! | `container` | starting a container, and executing in one |
 //! | `pause` | the first process of a shared process namespace |
+//! | `users` | the pod's user namespace |
 //! | `log` | CRI log files |
 //! | `cgroup` | cgroup v1 and v2: groups, limits, statistics |
 //! | `seal` | the supervisor's program, safe from containers |
@@ -50,6 +51,7 @@ mod seccomp;
 mod server;
 mod sys;
 mod task;
+mod users;
 
 pub use client::{ShimClient, ShimStream, ShimWriter, start};
 pub use entry::{PROGRAM_NAME, maybe_run};

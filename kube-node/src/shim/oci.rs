@@ -1,9 +1,11 @@
 //! The part of the OCI runtime specification (version 1.0.2) that a supervisor reads, under the specification's own names: a bundle's
 //! `config.json` stays one that any OCI runtime takes.
 //!
-//! What is not here is not supported, so a specification that a supervisor runs never asks for something it silently leaves out. Two things
-//! have no field, and a supervisor reads them too: `linux.seccomp`, and of `hooks` those of `createContainer` and `startContainer`.
+//! What is not here is not supported, so a specification that a supervisor runs never asks for something it silently leaves out. Three things
+//! have no field, and a supervisor reads them too: `linux.seccomp`, `process.apparmorProfile`, and of `hooks` those of `createContainer` and
+//! `startContainer`. Mounts of the type `image` and the option `copyup` are no part of the specification, and a user namespace is the supervisor's.
 
+mod apparmor;
 mod hooks;
 mod seccomp;
 
@@ -12,8 +14,16 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use apparmor::AppArmor;
 pub(crate) use hooks::{Hook, Hooks};
 pub(crate) use seccomp::{Action, Arg, Operator, Seccomp, Syscall};
+
+/// The type of a mount of image layers: they are named by its option `lowerdir`, and its source is a path in them.
+pub(crate) const IMAGE: &str = "image";
+/// The option of a bind mount whose source is first made as a copy of what the root file system has at its destination.
+pub(crate) const COPY_UP: &str = "copyup";
+/// The option of a bind mount that is idmapped by the pod's user namespace.
+pub(crate) const ID_MAP: &str = "idmap";
 
 /// A container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

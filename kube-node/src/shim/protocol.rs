@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::oci::Resources;
+use crate::seam::IdRange;
 
 /// The largest payload of a frame in bytes; a larger one closes the connection.
 pub(crate) const MAX_FRAME: usize = 4 << 20;
@@ -157,6 +158,9 @@ pub struct ShimConfig {
     pub layers: PathBuf,
     /// A container's log file is rotated by reopening; a line longer than this many bytes is split.
     pub log_line_bytes: usize,
+    /// The IDs of the pod's user namespace, which owns its other namespaces; `None` shares the host's.
+    #[serde(default)]
+    pub users: Option<IdRange>,
 }
 
 impl ShimConfig {
@@ -174,6 +178,7 @@ impl ShimConfig {
             cgroup,
             layers,
             log_line_bytes: 16 << 10,
+            users: None,
         }
     }
 }

@@ -19,6 +19,7 @@ use super::files::replace;
 use super::log::Stream;
 use super::protocol::{Event, Frame, Kind, Reply, Report, ShimConfig, Streams, encode};
 use super::task::Task;
+use super::users::UserNamespace;
 
 /// What a file descriptor in the poll set belongs to.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +37,7 @@ pub(super) struct Server {
     config: ShimConfig,
     listener: UnixListener,
     hierarchies: Hierarchies,
+    users: Option<UserNamespace>,
     conns: BTreeMap<u64, Conn>,
     tasks: BTreeMap<u64, Task>,
     bundles: BTreeMap<String, (PathBuf, String)>,
@@ -46,13 +48,18 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn new(config: ShimConfig, listener: UnixListener) -> io::Result<Self> {
+    pub(super) fn new(
+        config: ShimConfig,
+        listener: UnixListener,
+        users: Option<UserNamespace>,
+    ) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         let report = Report { pid: getpid().as_raw_pid(), containers: Vec::new() };
         let server = Self {
             config,
             listener,
             hierarchies: Hierarchies::detect()?,
+            users,
             conns: BTreeMap::new(),
             tasks: BTreeMap::new(),
             bundles: BTreeMap::new(),

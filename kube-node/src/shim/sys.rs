@@ -117,6 +117,18 @@ pub(super) fn change_mount(mount: BorrowedFd<'_>, depth: Depth, change: MountCha
         propagation: change.propagation,
         userns_fd: 0,
     };
+    set_mount_attributes(mount, depth, attributes)
+}
+
+/// Makes a mount that is attached nowhere show each owner as the host's ID for that ID of a user namespace.
+pub(super) fn map_mount(mount: BorrowedFd<'_>, users: BorrowedFd<'_>) -> io::Result<()> {
+    let userns_fd = users.as_raw_fd().unsigned_abs().into();
+    let attributes =
+        libc::mount_attr { attr_set: libc::MOUNT_ATTR_IDMAP, attr_clr: 0, propagation: 0, userns_fd };
+    set_mount_attributes(mount, Depth::One, attributes)
+}
+
+fn set_mount_attributes(mount: BorrowedFd<'_>, depth: Depth, attributes: libc::mount_attr) -> io::Result<()> {
     let recursive = if depth == Depth::All { libc::AT_RECURSIVE } else { 0 };
     // SAFETY: the path is an empty C string, the structure lives through the call and its size is its own.
     let result = unsafe {

@@ -1,25 +1,18 @@
 //! The life of a container.
 
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::identity;
 use super::record::{ContainerRecord, End, SandboxRecord};
-use super::runtime::{EmbeddedRuntime, Inner, Sandbox};
-use super::sandbox::{hostname, new_id, remove_folder};
-use super::spec::{self, Inputs};
-use crate::cdi;
+use super::runtime::{EmbeddedRuntime, Inner};
+use super::sandbox::{new_id, remove_folder};
 use crate::cgroups::limits;
-use crate::image::{Image, ImageStore};
 use crate::seam::{
-    ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, NamespaceMode, Resources,
+    ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, Resources,
     RuntimeEventKind, SandboxConfig, SecurityProfile,
 };
-use crate::shim::files::{private_folder, replace};
-use crate::shim::oci::{Hooks, Seccomp, Spec};
-use crate::shim::{Overlay, Request, StartContainer};
+use crate::shim::Request;
+use crate::shim::files::private_folder;
 use crate::volumes::content;
 use crate::{Error, Result};
 
@@ -39,18 +32,16 @@ impl EmbeddedRuntime {
         if !found.record.ready {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
-        let security = &config.linux.security;
-        if !found.record.filters && security.seccomp != SecurityProfile::Unconfined && !security.privileged {
+        if let Some(what) = self.inner.too_old_for(&found.record, config) {
             // Started by an older version, it would run the container without. The pod gets another sandbox.
             self.halt_sandbox(sandbox).await?;
-            return Err(Error::Conflict(format!("sandbox {sandbox} is too old for seccomp filters")));
+            return Err(Error::Conflict(format!("sandbox {sandbox} is too old for {what}")));
         }
-        if !found.record.hooks && !config.cdi_devices.is_empty() {
-            self.halt_sandbox(sandbox).await?;
-            return Err(Error::Conflict(format!("sandbox {sandbox} is too old for CDI devices")));
-        }
-        let image =
-            self.inner.images.get(&config.image).ok_or_else(|| Error::not_found("image", &config.image))?;
+        let stored = |name: &str| self.inner.images.get(name).ok_or_else(|| Error::not_found("image", name));
+        let image = stored(&config.image)?;
+        let volumes = config.mounts.iter().filter_map(|mount| mount.image.as_ref());
+        let volume_images =
+            volumes.map(|one| Ok((one.image.clone(), stored(&one.image)?))).collect::<Result<_>>()?;
         let id = new_id();
         let log_path = if config.log_path.as_os_str().is_empty() {
             PathBuf::new()
@@ -58,7 +49,7 @@ impl EmbeddedRuntime {
             pod.log_dir.join(&config.log_path)
         };
         let empty = ContainerRecord::new(&id, &found.record, self.inner.config.clock.now());
-        let record = ContainerRecord { config: config.clone(), image, log_path, ..empty };
+        let record = ContainerRecord { config: config.clone(), image, volume_images, log_path, ..empty };
         self.inner.register(&record)?;
         if let Err(error) = self.inner.write_bundle(&record, &found) {
             self.delete_container(&id).await?;
@@ -177,6 +168,24 @@ impl EmbeddedRuntime {
 }
 
 impl Inner {
+    /// What a container needs that the supervisor of its sandbox does not know, if anything.
+    fn too_old_for(&self, sandbox: &SandboxRecord, config: &ContainerConfig) -> Option<&'static str> {
+        let security = &config.linux.security;
+        let asks_for = |profile| profile != &SecurityProfile::Unconfined;
+        let apparmor = self.apparmor && asks_for(&security.apparmor) && !security.apparmor_optional;
+        let needs = [
+            ("seccomp filters", asks_for(&security.seccomp) && !security.privileged, sandbox.filters),
+            ("CDI devices", !config.cdi_devices.is_empty(), sandbox.hooks),
+            ("AppArmor profiles", apparmor, sandbox.apparmor_and_volumes),
+            (
+                "image volumes",
+                config.mounts.iter().any(|mount| mount.image.is_some()),
+                sandbox.apparmor_and_volumes,
+            ),
+        ];
+        needs.into_iter().find(|(_, needed, known)| *needed && !known).map(|(what, ..)| what)
+    }
+
     /// Enters a new container, unless one of its name and attempt is there.
     fn register(&self, record: &ContainerRecord) -> Result<()> {
         self.enter(record)?;
@@ -206,91 +215,14 @@ impl Inner {
         Ok(())
     }
 
-    /// Makes what the supervisor will start: `config.json`, `rootfs/`, and the folders of the container's own changes.
-    fn write_bundle(&self, record: &ContainerRecord, sandbox: &Sandbox) -> Result<()> {
-        let folder = self.layout.container(&record.sandbox, &record.id);
-        let failed = |message: String| Error::Failed(message);
-        let layers: Vec<PathBuf> =
-            layer_names(&record.image).map(|name| self.images.layers_dir().join(name)).collect();
-        let security = &record.config.linux.security;
-        let identity = identity::resolve(security, &record.image.config.user, &layers).map_err(failed)?;
-        let inputs = Inputs {
-            config: &record.config,
-            image: &record.image.config,
-            identity: &identity,
-            hostname: &hostname(&sandbox.record.config),
-            cgroup: &record.cgroup,
-            sandbox: &self.layout.sandbox(&record.sandbox),
-            pid_namespace: self.pid_namespace(record)?,
-            own_capabilities: self.own_capabilities,
-            unified: self.hierarchies.is_unified(),
-            shm: self.shared_memory(&sandbox.record),
-        };
-        let mut spec = spec::build(&inputs).map_err(failed)?;
-        let hooks = self.add_devices(&mut spec, &record.config.cdi_devices).map_err(failed)?;
-        let filter = spec::filter(&spec, security).map_err(failed)?;
-        let write = || {
-            for name in ["rootfs", "upper", "work"] {
-                private_folder(&folder.join(name))?;
-            }
-            // The container's root, which all of its users go through. Others get no further than its parent.
-            fs::set_permissions(folder.join("upper"), fs::Permissions::from_mode(0o755))?;
-            let config = hooks.join(Seccomp::join(&spec, filter.as_ref())?)?;
-            replace(&folder.join("config.json"), &config)
-        };
-        write().map_err(Error::io(format!("create container {}", record.id)))
-    }
-
-    /// Adds CDI devices to a specification. Their files are not read for containers that have none.
-    fn add_devices(&self, spec: &mut Spec, devices: &[String]) -> std::result::Result<Hooks, String> {
-        match devices {
-            [] => Ok(Hooks::default()),
-            devices => spec::cdi::inject(spec, cdi::edits(&self.config.cdi_spec_dirs, devices)?),
-        }
-    }
-
-    /// What a sandbox's containers have at `/dev/shm`; `None` in one of an older version, where each has its own.
-    fn shared_memory(&self, sandbox: &SandboxRecord) -> Option<PathBuf> {
-        if sandbox.config.linux.namespaces.ipc == NamespaceMode::Node {
-            return Some(PathBuf::from("/dev/shm"));
-        }
-        Some(self.layout.shm(&sandbox.id)).filter(|folder| folder.is_dir())
-    }
-
-    /// The process namespace to join, when the container does not get its own.
-    fn pid_namespace(&self, record: &ContainerRecord) -> Result<Option<String>> {
-        match &record.config.linux.security.namespaces.pid {
-            NamespaceMode::Pod => {
-                Ok(Some(self.layout.sandbox(&record.sandbox).join("pid").display().to_string()))
-            }
-            NamespaceMode::Target(target) => {
-                let target = self.container(target)?;
-                let pid = target.pid.filter(|_| target.state() == ContainerState::Running);
-                let pid =
-                    pid.ok_or_else(|| Error::Conflict(format!("container {} is not running", target.id)))?;
-                Ok(Some(format!("/proc/{pid}/ns/pid")))
-            }
-            NamespaceMode::Container | NamespaceMode::Node => Ok(None),
-        }
-    }
-
-    fn start_request(&self, record: &ContainerRecord) -> StartContainer {
-        let folder = self.layout.container(&record.sandbox, &record.id);
-        let overlay =
-            Overlay::new(layer_names(&record.image).collect(), folder.join("upper"), folder.join("work"));
-        let mut request = StartContainer::new(&record.id, folder, overlay, record.cgroup.clone());
-        request.log = (!record.log_path.as_os_str().is_empty()).then(|| record.log_path.clone());
-        request.tty = record.config.tty;
-        request.stdin = record.config.stdin;
-        request.stdin_once = record.config.stdin_once;
-        request
-    }
-
     /// What a running container uses; what it has written only with its `files` counted, and 0 where these are too many.
     pub(super) fn measure(&self, record: &ContainerRecord, files: bool) -> ContainerStats {
         let written = || {
-            let folder = self.layout.container(&record.sandbox, &record.id).join("upper");
-            content(&folder).map_or(0, |content| content.bytes)
+            let folder = self.layout.container(&record.sandbox, &record.id);
+            ["upper", "volumes"]
+                .iter()
+                .map(|part| content(&folder.join(part)).map_or(0, |content| content.bytes))
+                .sum()
         };
         let usage = self.hierarchies.usage(&record.cgroup);
         ContainerStats {
@@ -303,11 +235,6 @@ impl Inner {
             pids: usage.pids,
         }
     }
-}
-
-/// The layers' folder names, the topmost first.
-fn layer_names(image: &Image) -> impl Iterator<Item = String> {
-    image.layers.iter().rev().map(|layer| ImageStore::layer_name(layer))
 }
 
 /// A signal's number from its name, with or without `SIG`, or from digits.

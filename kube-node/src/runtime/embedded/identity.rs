@@ -36,7 +36,9 @@ pub(super) fn resolve(
         (None, Some(name)) => find_group(&group, name)?,
         (None, None) => entry.gid,
     };
-    let mut groups: Vec<u32> = memberships(&group, &entry.name);
+    let mut groups = if security.strict_groups { Vec::new() } else { memberships(&group, &entry.name) };
+    // Otherwise a set-group-id program would shed the group, and with it what is denied to the group (CVE-2023-25173).
+    groups.push(gid);
     for extra in &security.supplemental_groups {
         groups.push(number(*extra)?);
     }
@@ -128,10 +130,10 @@ mod tests {
 
     #[test]
     fn the_images_user_is_found_by_name_and_number() {
-        assert_eq!(check(ContainerSecurity::default(), ""), Ok(identity(0, 0, &[], "/root")));
-        assert_eq!(check(ContainerSecurity::default(), "web"), Ok(identity(33, 34, &[50], "/srv")));
+        assert_eq!(check(ContainerSecurity::default(), ""), Ok(identity(0, 0, &[0], "/root")));
+        assert_eq!(check(ContainerSecurity::default(), "web"), Ok(identity(33, 34, &[34, 50], "/srv")));
         assert_eq!(check(ContainerSecurity::default(), "33:logs"), Ok(identity(33, 50, &[50], "/srv")));
-        assert_eq!(check(ContainerSecurity::default(), "1234"), Ok(identity(1234, 0, &[], "/")));
+        assert_eq!(check(ContainerSecurity::default(), "1234"), Ok(identity(1234, 0, &[0], "/")));
         assert!(check(ContainerSecurity::default(), "nobody").is_err());
     }
 
@@ -143,6 +145,8 @@ mod tests {
             supplemental_groups: vec![2000],
             ..ContainerSecurity::default()
         };
-        assert_eq!(check(security, "root"), Ok(identity(33, 7, &[50, 2000], "/srv")));
+        assert_eq!(check(security.clone(), "root"), Ok(identity(33, 7, &[7, 50, 2000], "/srv")));
+        let strict = ContainerSecurity { strict_groups: true, ..security };
+        assert_eq!(check(strict, "root"), Ok(identity(33, 7, &[7, 2000], "/srv")));
     }
 }

@@ -31,6 +31,7 @@ impl Inner {
             network: None,
             filters: false,
             hooks: false,
+            apparmor_and_volumes: false,
             lost: true,
         };
         // The supervisor's own group is in the pod's, and both names say whose they are.

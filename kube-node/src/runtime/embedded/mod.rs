@@ -16,6 +16,8 @@
 //! | `sandbox`, `container` | the life of each |
 //! | `watch` | events from supervisors |
 //! | `session` | exec, attach and port-forward streams |
+//! | `bundle` | what a supervisor starts a container from |
+//! | `apparmor` | the default profile, and which one a container gets |
 //! | `spec` | a container's configuration as an OCI runtime specification |
 //! | `identity` | users and groups of an image |
 //! | `capability` | capabilities |
@@ -27,9 +29,13 @@
 //!
 //! Devices by names of the Container Device Interface are those that the files in [`EmbeddedConfig::cdi_spec_dirs`] describe.
 //!
-//! Seccomp profiles are those of other container runtimes, the default one too. There are no user namespaces and no AppArmor profiles: pods that ask for
-//! them are refused.
+//! Seccomp profiles are those of other container runtimes, the default one too. Where the kernel has AppArmor and `apparmor_parser` is installed, containers
+//! get the profile `kube-default` unless they are privileged or name another. User namespaces need Linux 5.19. There are no SELinux labels.
+//!
+//! Each `VOLUME` of an image is a folder of the container's own with a copy of what the image has there, unless it is in a mount of the pod.
 
+mod apparmor;
+mod bundle;
 mod capability;
 mod config;
 mod container;

@@ -1,5 +1,6 @@
 //! What is kept on disk: `sandboxes/<id>/sandbox.json` and `sandboxes/<id>/containers/<id>/container.json`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,6 +35,9 @@ pub(super) struct SandboxRecord {
     /// Whether it runs hooks, which containers with CDI devices may have.
     #[serde(default)]
     pub(super) hooks: bool,
+    /// Whether it applies AppArmor profiles, and makes image volumes and the `VOLUME`s of images.
+    #[serde(default)]
+    pub(super) apparmor_and_volumes: bool,
     /// Whether its record was lost, and this is only here to end it.
     #[serde(default)]
     pub(super) lost: bool,
@@ -63,6 +67,9 @@ pub(super) struct ContainerRecord {
     pub(super) pod_uid: String,
     pub(super) config: ContainerConfig,
     pub(super) image: Image,
+    /// The images of its image volumes, by the references that its mounts have.
+    #[serde(default)]
+    pub(super) volume_images: BTreeMap<String, Image>,
     pub(super) created_at: Timestamp,
     pub(super) log_path: PathBuf,
     pub(super) cgroup: String,
@@ -103,6 +110,7 @@ impl ContainerRecord {
             pod_uid: sandbox.config.pod.uid.clone(),
             config: ContainerConfig::default(),
             image: Image::default(),
+            volume_images: BTreeMap::new(),
             created_at,
             log_path: PathBuf::new(),
             cgroup: format!("{}/{id}", sandbox.cgroup),
@@ -111,6 +119,11 @@ impl ContainerRecord {
             end: None,
             lost: false,
         }
+    }
+
+    /// The layers that it keeps from being removed.
+    pub(super) fn layers(&self) -> impl Iterator<Item = &String> {
+        self.volume_images.values().chain([&self.image]).flat_map(|image| &image.layers)
     }
 
     pub(super) fn state(&self) -> ContainerState {

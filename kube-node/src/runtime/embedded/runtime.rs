@@ -14,7 +14,7 @@ use tokio_stream::wrappers::BroadcastStream;
 
 use super::config::EmbeddedConfig;
 use super::record::{ContainerRecord, End, Layout, SandboxRecord};
-use super::{capability, session};
+use super::{apparmor, capability, session};
 use crate::image::ImageStore;
 use crate::seam::{
     CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState,
@@ -25,7 +25,7 @@ use crate::seam::{
 use crate::shim::cgroup::Hierarchies;
 use crate::shim::files::private_folder;
 use crate::shim::{Request, ShimClient, StartExec};
-use crate::{Error, Result};
+use crate::{Error, Result, kernel};
 
 /// Events a slow subscriber may be behind before it is told to list again.
 const EVENT_BACKLOG: usize = 1024;
@@ -56,6 +56,8 @@ pub(super) struct Inner {
     pub(super) images: ImageStore,
     pub(super) hierarchies: Hierarchies,
     pub(super) own_capabilities: u64,
+    /// Whether containers can have AppArmor profiles.
+    pub(super) apparmor: bool,
     pub(super) state: Mutex<State>,
     /// Taken while a record is saved, each for some of them: what was changed first is written first, and a slow disk stops nobody who only reads.
     saving: [Mutex<()>; 16],
@@ -89,6 +91,7 @@ impl EmbeddedRuntime {
             images,
             hierarchies,
             own_capabilities: capability::own(),
+            apparmor: tokio::task::spawn_blocking(apparmor::prepare).await.unwrap_or_default(),
             state: Mutex::default(),
             saving: Default::default(),
             events: broadcast::Sender::new(EVENT_BACKLOG),
@@ -362,11 +365,19 @@ impl Runtime for EmbeddedRuntime {
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
         Ok(Isolation {
             seccomp: true,
-            apparmor: false,
+            apparmor: self.inner.apparmor,
+            user_namespaces: kernel::has_user_namespaces(),
+            strict_groups: true,
+            recursive_read_only: true,
+            image_volumes: true,
             handlers: true,
             cgroups: Some(CgroupDriver::Cgroupfs),
             ..Isolation::default()
         })
+    }
+
+    async fn handlers(&self) -> Result<Vec<String>> {
+        Ok(["", "embedded"].map(str::to_owned).to_vec())
     }
 
     fn knows_cdi(&self) -> bool {
@@ -404,7 +415,7 @@ impl ImageService for NodeImages {
         self.0.images.remove(image).await?;
         let in_use = {
             let state = self.0.state.lock();
-            let layers = state.containers.values().flat_map(|container| &container.image.layers);
+            let layers = state.containers.values().flat_map(ContainerRecord::layers);
             layers.map(|layer| ImageStore::layer_name(layer)).collect()
         };
         self.0.images.collect_garbage(in_use).await

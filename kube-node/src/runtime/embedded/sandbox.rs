@@ -11,8 +11,8 @@ use super::record::SandboxRecord;
 use super::runtime::{EmbeddedRuntime, Inner, Sandbox};
 use crate::cgroups;
 use crate::seam::{
-    Bandwidth, DnsConfig, NamespaceMode, PodNetwork, RuntimeEventKind, SandboxConfig, SandboxId, SysctlScope,
-    sysctl_file,
+    Bandwidth, DnsConfig, IdRange, NamespaceMode, Namespaces, PodNetwork, RuntimeEventKind, SandboxConfig,
+    SandboxId, SysctlScope, sysctl_file,
 };
 use crate::shim::files::private_folder;
 use crate::shim::{self, Request, ShimClient, ShimConfig};
@@ -44,6 +44,7 @@ impl EmbeddedRuntime {
             network: None,
             filters: true,
             hooks: true,
+            apparmor_and_volumes: true,
             lost: false,
         };
         self.inner.write_sandbox_files(&record).map_err(Error::io(format!("create sandbox {id}")))?;
@@ -73,7 +74,8 @@ impl EmbeddedRuntime {
         let limits = cgroups::limits(&linux.resources);
         inner.hierarchies.limit(&record.cgroup, &limits).map_err(Error::io("limit the pod's cgroup"))?;
         if linux.namespaces.ipc != NamespaceMode::Node {
-            mount_shm(&inner.layout.shm(&record.id)).map_err(Error::io("mount the pod's shared memory"))?;
+            mount_shm(&inner.layout.shm(&record.id), linux.user_namespace)
+                .map_err(Error::io("mount the pod's shared memory"))?;
         }
         shim::start(&inner.config.shim_program, &inner.config.shim_args, &inner.shim_config(record)).await?;
         let network = if linux.namespaces.network == NamespaceMode::Node {
@@ -183,8 +185,10 @@ impl Inner {
         // Ports below 1024 and pings need no privilege in a pod's own network, as in other runtimes.
         if !host_network {
             config.sysctls.push(("net.ipv4.ip_unprivileged_port_start".into(), "0".into()));
-            config.sysctls.push(("net.ipv4.ping_group_range".into(), "0 2147483647".into()));
+            let last = linux.user_namespace.map_or(2_147_483_647, |users| users.length.saturating_sub(1));
+            config.sysctls.push(("net.ipv4.ping_group_range".into(), format!("0 {last}")));
         }
+        config.users = linux.user_namespace;
         config.sysctls.extend(linux.sysctls.clone());
         config.log_line_bytes = self.config.log_line_bytes;
         config
@@ -242,6 +246,12 @@ fn check(config: &SandboxConfig) -> Result<()> {
     if !matches!(handler.as_str(), "" | "embedded") {
         return Err(Error::Invalid(format!("RuntimeHandler {handler:?} not supported")));
     }
+    let Namespaces { network, pid, ipc } = &linux.namespaces;
+    if linux.user_namespace.is_some() && [network, pid, ipc].contains(&&NamespaceMode::Node) {
+        return Err(Error::Invalid(
+            "a pod with a user namespace cannot use the host's network, processes or IPC".to_owned(),
+        ));
+    }
     let is_own = |name: &&String| match SysctlScope::of(name) {
         Some(SysctlScope::Network) => linux.namespaces.network != NamespaceMode::Node,
         Some(SysctlScope::Ipc) => linux.namespaces.ipc != NamespaceMode::Node,
@@ -254,10 +264,12 @@ fn check(config: &SandboxConfig) -> Result<()> {
 }
 
 /// The memory that a pod's containers share, as large as in other runtimes.
-fn mount_shm(path: &Path) -> std::io::Result<()> {
+fn mount_shm(path: &Path, users: Option<IdRange>) -> std::io::Result<()> {
     fs::create_dir(path)?;
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    Ok(mount("shm", path, "tmpfs", flags, c"mode=1777,size=65536k")?)
+    mount("shm", path, "tmpfs", flags, c"mode=1777,size=65536k")?;
+    let root = users.map(|users| users.host_id);
+    std::os::unix::fs::chown(path, root, root)
 }
 
 /// Takes away a mount and, by `remove`, what it was mounted at.

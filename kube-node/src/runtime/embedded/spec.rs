@@ -2,6 +2,7 @@
 
 pub(super) mod cdi;
 mod devices;
+mod mounts;
 #[cfg(test)]
 mod tests;
 
@@ -11,12 +12,12 @@ use super::identity::Identity;
 use super::{capability, seccomp};
 use crate::cgroups::limits;
 use crate::image::ImageConfig;
-use crate::seam::{
-    ContainerConfig, ContainerSecurity, Mount, MountPropagation, NamespaceMode, SecurityProfile,
-};
+use crate::seam::{ContainerConfig, ContainerSecurity, IdRange, MountPropagation, NamespaceMode};
 use crate::shim::oci::{
     self, Capabilities, Linux, Namespace, NamespaceKind, Process, Propagation, Root, Seccomp, Spec, User,
 };
+
+pub(super) use mounts::Storage;
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -38,21 +39,34 @@ pub(super) struct Inputs<'a> {
     pub(super) unified: bool,
     /// The pod's shared memory, if it has some in common.
     pub(super) shm: Option<PathBuf>,
+    pub(super) storage: Storage,
 }
 
 /// The specification; an error is for the user: the configuration asks for something impossible.
 pub(super) fn build(inputs: &Inputs<'_>) -> Result<Spec, String> {
     let security = &inputs.config.linux.security;
-    if let SecurityProfile::Localhost(profile) = &security.apparmor {
-        return Err(format!("AppArmor profile {profile:?}: this runtime has no localhost profiles"));
-    }
+    inputs.storage.users.map_or(Ok(()), |users| check_users(inputs, users))?;
     Ok(Spec {
         oci_version: "1.0.2".to_owned(),
         process: process(inputs)?,
         root: Root { path: "rootfs".into(), readonly: security.readonly_rootfs },
-        mounts: mounts(inputs),
+        mounts: mounts::mounts(inputs),
         linux: linux(inputs)?,
     })
+}
+
+/// Refuses what cannot be in a user namespace.
+fn check_users(inputs: &Inputs<'_>, users: IdRange) -> Result<(), String> {
+    let Identity { uid, groups, .. } = inputs.identity;
+    if let Some(id) = groups.iter().chain([uid]).find(|id| users.on_host(**id).is_none()) {
+        return Err(format!("ID {id} is not among the {} of the pod's user namespace", users.length));
+    }
+    match inputs.config.mounts.iter().find(|mount| mount.propagation == MountPropagation::Bidirectional) {
+        Some(mount) => {
+            Err(format!("{}: no mount propagates out of a user namespace", mount.container_path.display()))
+        }
+        None => Ok(()),
+    }
 }
 
 fn process(inputs: &Inputs<'_>) -> Result<Process, String> {
@@ -122,76 +136,6 @@ fn environment(inputs: &Inputs<'_>) -> Vec<String> {
         env.push(("HOME".into(), inputs.identity.home.clone()));
     }
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
-}
-
-fn special(destination: &str, kind: &str, source: &str, options: &[&str]) -> oci::Mount {
-    oci::Mount {
-        destination: destination.into(),
-        kind: kind.to_owned(),
-        source: source.into(),
-        options: options.iter().map(|option| (*option).to_owned()).collect(),
-    }
-}
-
-fn mounts(inputs: &Inputs<'_>) -> Vec<oci::Mount> {
-    let mut mounts = standard_mounts(inputs);
-    let own: Vec<&Path> = inputs.config.mounts.iter().map(|mount| mount.container_path.as_path()).collect();
-    mounts.retain(|mount| !own.contains(&mount.destination.as_path()));
-    mounts.extend(inputs.config.mounts.iter().map(bind));
-    // A folder comes before what is mounted in it, and so does not hide it.
-    mounts.sort_by_key(|mount| mount.destination.components().count());
-    mounts
-}
-
-/// What every container has.
-fn standard_mounts(inputs: &Inputs<'_>) -> Vec<oci::Mount> {
-    let security = &inputs.config.linux.security;
-    let access = if security.privileged { "rw" } else { "ro" };
-    let plain = |destination, kind, options: &[&str]| special(destination, kind, kind, options);
-    let mut mounts = vec![
-        plain("/proc", "proc", &["nosuid", "noexec", "nodev"]),
-        plain("/dev", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
-        plain(
-            "/dev/pts",
-            "devpts",
-            &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"],
-        ),
-        match &inputs.shm {
-            Some(shared) => oci::Mount {
-                source: shared.clone(),
-                ..special("/dev/shm", "bind", "", &["rbind", "rprivate", "nosuid", "noexec", "nodev"])
-            },
-            None => plain("/dev/shm", "tmpfs", &["nosuid", "noexec", "nodev", "mode=1777", "size=65536k"]),
-        },
-        plain("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
-        plain("/sys", "sysfs", &["nosuid", "noexec", "nodev", access]),
-        plain("/sys/fs/cgroup", "cgroup", &["nosuid", "noexec", "nodev", "relatime", access]),
-    ];
-    let access = if security.readonly_rootfs { "ro" } else { "rw" };
-    mounts.extend(["resolv.conf", "hostname"].map(|file| oci::Mount {
-        source: inputs.sandbox.join(file),
-        ..special(&format!("/etc/{file}"), "bind", "", &["rbind", "rprivate", access])
-    }));
-    mounts
-}
-
-fn bind(mount: &Mount) -> oci::Mount {
-    let propagation = match mount.propagation {
-        MountPropagation::Private => "rprivate",
-        MountPropagation::HostToContainer => "rslave",
-        MountPropagation::Bidirectional => "rshared",
-    };
-    let access = match (mount.read_only, mount.recursive_read_only) {
-        (true, true) => "rro",
-        (true, false) => "ro",
-        (false, _) => "rw",
-    };
-    oci::Mount {
-        destination: mount.container_path.clone(),
-        kind: "bind".to_owned(),
-        source: mount.host_path.clone(),
-        options: ["rbind", propagation, access].map(str::to_owned).to_vec(),
-    }
 }
 
 fn linux(inputs: &Inputs<'_>) -> Result<Linux, String> {

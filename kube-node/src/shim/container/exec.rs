@@ -9,12 +9,13 @@ use super::program::{self, Program};
 use super::resolve::Root;
 use super::spawn::spawn;
 use super::start::{join_group, read_bundle};
-use super::{During, Result, stdio, terminal};
+use super::{During, Result, apparmor, stdio, terminal};
 use crate::shim::cgroup::Hierarchies;
 use crate::shim::oci::Process;
 use crate::shim::protocol::StartExec;
 use crate::shim::sys;
 use crate::shim::task::Launched;
+use crate::shim::users::UserNamespace;
 
 /// The container to join.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +24,7 @@ pub(in crate::shim) struct Target<'a> {
     pub(in crate::shim) cgroup: &'a str,
     /// Its first process.
     pub(in crate::shim) init: BorrowedFd<'a>,
+    pub(in crate::shim) users: Option<&'a UserNamespace>,
 }
 
 /// Runs a further process in a container.
@@ -40,9 +42,11 @@ pub(in crate::shim) fn exec(
     let spawned = spawn(
         |channel| {
             join_group(hierarchies, target.cgroup, process)?;
+            apparmor::Change::prepare(&program.apparmor)?.apply()?;
             join_namespaces(target.init)?;
             let terminal = process.terminal.then(open_terminal).transpose()?;
-            theirs.install(channel, process, terminal)?;
+            theirs.install(channel, process, target.users, terminal)?;
+            target.users.map_or(Ok(()), UserNamespace::enter).during(|| "enter the user namespace".into())?;
             sys::close_all_but(channel.fd()).during(|| "close files".into())?;
             program.settle()?;
             program.confine()
@@ -57,8 +61,12 @@ pub(in crate::shim) fn exec(
 
 /// The container's own process with other arguments.
 fn program(bundle: &Path, request: &StartExec) -> Result<Program> {
-    let (_, Program { process, filter }) = read_bundle(bundle)?;
-    Ok(Program { process: Process { args: request.args.clone(), terminal: request.tty, ..process }, filter })
+    let (_, Program { process, filter, apparmor }) = read_bundle(bundle)?;
+    Ok(Program {
+        process: Process { args: request.args.clone(), terminal: request.tty, ..process },
+        filter,
+        apparmor,
+    })
 }
 
 /// Mounts, processes and the view of cgroups are the container's; the rest is the pod's, and so this process's already.

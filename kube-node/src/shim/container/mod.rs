@@ -16,18 +16,21 @@
 //! | `spawn`, `channel` | the two forks, and what the children say |
 //! | `rootfs` | from the host's file system to the container's |
 //! | `resolve` | paths below a root |
-//! | `mounts`, `cgroup_view`, `masks`, `devices` | what is put there |
+//! | `layers`, `mounts`, `copy`, `cgroup_view`, `masks`, `devices` | what is put there |
 //! | `stdio`, `terminal` | standard streams |
-//! | `credentials` | ids, groups, capabilities |
+//! | `credentials`, `apparmor` | ids, groups, capabilities; the profile |
 //! | `hooks` | programs that are run on the way |
 //! | `program` | working directory, search, execution |
 
+mod apparmor;
 mod cgroup_view;
 mod channel;
+mod copy;
 mod credentials;
 mod devices;
 mod exec;
 mod hooks;
+mod layers;
 mod masks;
 mod mounts;
 mod program;

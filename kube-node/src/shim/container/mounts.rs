@@ -70,6 +70,20 @@ impl Options {
         }
     }
 
+    /// Whether there is an option of this name that is not one of the kernel's general ones.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.data.iter().any(|(known, _)| known == name)
+    }
+
+    /// The value of such an option; empty without one.
+    pub(super) fn value(&self, name: &str) -> &str {
+        self.data
+            .iter()
+            .find(|(known, _)| known == name)
+            .and_then(|(_, value)| value.as_deref())
+            .unwrap_or_default()
+    }
+
     /// Whether the mount is read-only.
     pub(super) fn read_only(&self) -> bool {
         (self.attributes | self.recursive) & MountAttrFlags::MOUNT_ATTR_RDONLY.bits() != 0
@@ -131,10 +145,10 @@ pub(super) fn restrict(mount: BorrowedFd<'_>, depth: Depth, attributes: MountAtt
     change_mount(mount, depth, MountChange { attributes: attributes.bits(), propagation: 0 })
 }
 
-/// Mounts a file or folder of the host. `tree` is the copy of it, where it had to be taken before propagation from the host was cut.
-pub(super) fn bind(root: &Root, mount: &Mount, options: &Options, tree: Option<OwnedFd>) -> Result<()> {
+/// Mounts `tree`, the copy of a file or folder.
+pub(super) fn bind(root: &Root, mount: &Mount, options: &Options, tree: io::Result<OwnedFd>) -> Result<()> {
     let what = || format!("mount {} at {}", mount.source.display(), mount.destination.display());
-    let tree = tree.map_or_else(|| source(mount, options), Ok).during(what)?;
+    let tree = tree.during(what)?;
     change_tree(&tree, options).during(what)?;
     let is_folder = FileType::from_raw_mode(fstat(&tree).during(what)?.st_mode) == FileType::Directory;
     let kind = if is_folder { Kind::Folder } else { Kind::File };

@@ -13,7 +13,7 @@ use rustix::thread::CapabilitySet;
 
 use super::channel::{Channel, Message};
 use super::{During, Result, credentials, reason};
-use crate::shim::oci::Process;
+use crate::shim::oci::{AppArmor, Process};
 use crate::shim::seccomp::Filter;
 use crate::shim::sys;
 
@@ -22,6 +22,7 @@ use crate::shim::sys;
 pub(super) struct Program {
     pub(super) process: Process,
     pub(super) filter: Option<Filter>,
+    pub(super) apparmor: AppArmor,
 }
 
 impl Program {

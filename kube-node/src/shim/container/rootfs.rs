@@ -1,23 +1,22 @@
 //! From the host's file system to the container's, in a mount namespace of its own.
 
-use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
-use rustix::mount::{
-    MountAttrFlags, MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_change, unmount,
-};
+use rustix::mount::{MountAttrFlags, MountPropagationFlags, UnmountFlags, mount_change, unmount};
 use rustix::process::{chdir, fchdir, pivot_root};
 use rustix::thread::CapabilitySet;
 
+use super::layers::Layers;
 use super::mounts::{self, Options};
 use super::resolve::{Kind, Root};
-use super::{During, Result, cgroup_view, credentials, devices, hooks, masks, terminal};
+use super::{During, Result, cgroup_view, copy, credentials, devices, hooks, masks, terminal};
 use crate::shim::cgroup::Hierarchies;
-use crate::shim::oci::{Hooks, Mount, Process, Propagation, Spec};
+use crate::shim::oci::{self, Hooks, Mount, Process, Propagation, Spec};
 use crate::shim::protocol::Overlay;
 use crate::shim::sys::{self, Depth, MountChange, Namespaces, change_mount};
+use crate::shim::users::{self, UserNamespace};
 
 /// What a root is built from.
 #[derive(Debug)]
@@ -29,6 +28,7 @@ pub(super) struct Plan<'a> {
     /// Where the layers are mounted before that becomes `/`.
     pub(super) rootfs: &'a Path,
     pub(super) hierarchies: &'a Hierarchies,
+    pub(super) users: Option<&'a UserNamespace>,
     pub(super) hooks: &'a Hooks,
     /// The container's id and bundle, for its hooks.
     pub(super) id: &'a str,
@@ -47,16 +47,23 @@ pub(super) fn enter(plan: &Plan<'_>) -> Result<Option<terminal::Terminal>> {
     let spec = plan.spec;
     let shared = shared_trees(&spec.mounts)?;
     cut_propagation()?;
-    mount_overlay(plan).during(|| format!("mount {}", plan.rootfs.display()))?;
+    let layers = Layers::open(plan).during(|| "mount the image's layers".into())?;
+    // What is made for a pod with a user namespace belongs to its root. Device nodes do not: they keep their owners of the host.
+    let act_as = |id: fn(&UserNamespace) -> u32| {
+        plan.users.map(id).map_or(Ok(()), users::act_as).during(|| "change user".into())
+    };
+    act_as(|users| users.ids.host_id)?;
+    layers.mount_root(plan.overlay, plan.rootfs).during(|| format!("mount {}", plan.rootfs.display()))?;
     let root = Root::open(plan.rootfs).during(|| "open the root".into())?;
     for (mount, tree) in spec.mounts.iter().zip(shared) {
-        place(plan, &root, mount, tree)?;
+        place(plan, &layers, &root, mount, tree)?;
     }
     let terminal = furnish(&root, spec)?;
     root.make(&spec.process.cwd, Kind::Folder)
         .during(|| format!("make working directory {}", spec.process.cwd.display()))?;
     masks::protect(&root, &spec.linux.readonly_paths)?;
     masks::mask(&root, &spec.linux.masked_paths)?;
+    act_as(|_| 0)?;
     hooks::run(&plan.hooks.create_container, &plan.state("creating"))?;
     switch(&root, spec).during(|| "change the root".into())?;
     Ok(terminal)
@@ -74,21 +81,26 @@ fn shared_trees(mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
     mounts.iter().map(tree).collect()
 }
 
-/// Layers are named relative to their folder because the kernel takes one page of options only.
-fn mount_overlay(plan: &Plan<'_>) -> io::Result<()> {
-    chdir(plan.layers)?;
-    let Overlay { lower, upper, work } = plan.overlay;
-    let data =
-        format!("lowerdir={},upperdir={},workdir={}", lower.join(":"), upper.display(), work.display());
-    let data = CString::new(data)?;
-    mount("overlay", plan.rootfs, "overlay", MountFlags::empty(), data.as_c_str())?;
-    Ok(chdir("/")?)
-}
-
-fn place(plan: &Plan<'_>, root: &Root, mount: &Mount, tree: Option<OwnedFd>) -> Result<()> {
+/// `shared` is the copy of a bind mount's source, where it had to be taken before propagation from the host was cut.
+fn place(
+    plan: &Plan<'_>,
+    layers: &Layers,
+    root: &Root,
+    mount: &Mount,
+    shared: Option<OwnedFd>,
+) -> Result<()> {
     let options = Options::parse(&mount.options);
+    let source = || {
+        let tree = shared.map_or_else(|| mounts::source(mount, &options), Ok)?;
+        plan.users.filter(|_| options.has(oci::ID_MAP)).map_or(Ok(()), |users| users.map(&tree))?;
+        Ok(tree)
+    };
+    if options.has(oci::COPY_UP) {
+        copy::up(root, mount)?;
+    }
     match mount.kind.as_str() {
-        "bind" => mounts::bind(root, mount, &options, tree),
+        "bind" => mounts::bind(root, mount, &options, source()),
+        oci::IMAGE => mounts::bind(root, mount, &options, layers.image(mount, &options, plan.bundle)),
         "cgroup" => {
             cgroup_view::mount(root, mount, &options, plan.hierarchies, &plan.spec.linux.cgroups_path)
         }

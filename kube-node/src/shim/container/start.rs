@@ -14,18 +14,20 @@ use super::program::{self, Program};
 use super::rootfs::{self, Plan};
 use super::spawn::spawn;
 use super::stdio::{self, Theirs};
-use super::{During, Result, hooks};
+use super::{During, Result, apparmor, hooks};
 use crate::shim::cgroup::Hierarchies;
-use crate::shim::oci::{Hooks, NamespaceKind, Process, Seccomp, Spec};
+use crate::shim::oci::{AppArmor, Hooks, NamespaceKind, Process, Seccomp, Spec};
 use crate::shim::protocol::{ShimConfig, StartContainer, Streams};
 use crate::shim::seccomp::Filter;
 use crate::shim::sys::{self, Namespaces};
 use crate::shim::task::Launched;
+use crate::shim::users::UserNamespace;
 
 /// Creates and starts a container from its bundle.
 pub(in crate::shim) fn start(
     config: &ShimConfig,
     hierarchies: &Hierarchies,
+    users: Option<&UserNamespace>,
     request: &StartContainer,
 ) -> Result<Launched> {
     let (spec, program) = read_bundle(&request.bundle)?;
@@ -36,6 +38,7 @@ pub(in crate::shim) fn start(
         overlay: &request.overlay,
         rootfs: &rootfs,
         hierarchies,
+        users,
         hooks: &hooks,
         id: &request.id,
         bundle: &request.bundle,
@@ -58,7 +61,7 @@ pub(super) fn read_bundle(bundle: &Path) -> Result<(Spec, Program)> {
     let spec: Spec = serde_json::from_slice(&text).during(what)?;
     let filter = Seccomp::of(&text).during(what)?.as_ref().map(Filter::compile).transpose()?;
     let process = spec.process.clone();
-    Ok((spec, Program { process, filter }))
+    Ok((spec, Program { process, filter, apparmor: AppArmor::of(&text).during(what)? }))
 }
 
 /// What is run while the container is made.
@@ -126,8 +129,16 @@ fn become_container(
     let own_view = plan.spec.linux.namespaces.iter().any(|namespace| namespace.kind == NamespaceKind::Cgroup);
     namespaces.set(Namespaces::NEWCGROUP, own_view);
     sys::unshare(namespaces).during(|| "make namespaces".into())?;
+    let profile = apparmor::Change::prepare(&program.apparmor)?;
     let terminal = rootfs::enter(plan)?;
-    theirs.install(channel, process, terminal)?;
+    // After the hooks that are programs of the host.
+    profile.apply()?;
+    theirs.install(channel, process, plan.users, terminal)?;
+    if let Some(users) = plan.users {
+        // In a mount namespace of the pod's own a container may mount, and the kernel locks what has been mounted for it.
+        let entered = users.enter().and_then(|()| sys::unshare(Namespaces::NEWNS));
+        entered.during(|| "enter the user namespace".into())?;
+    }
     sys::close_all_but(channel.fd()).during(|| "close files".into())?;
     stdio::begin_session(process)?;
     program.settle()?;

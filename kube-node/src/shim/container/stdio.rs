@@ -15,6 +15,7 @@ use super::{During, Result};
 use crate::shim::oci::Process;
 use crate::shim::protocol::Streams;
 use crate::shim::task::Launched;
+use crate::shim::users::UserNamespace;
 
 /// The supervisor's ends. A terminal has none before its process has made it.
 #[derive(Debug, Default)]
@@ -83,15 +84,18 @@ impl Theirs {
         self,
         channel: &Channel,
         process: &Process,
+        users: Option<&UserNamespace>,
         terminal: Option<Terminal>,
     ) -> Result<()> {
+        let uid = users.map_or(Some(process.user.uid), |users| users.ids.on_host(process.user.uid));
+        let uid = uid.ok_or("the user is not in the pod's user namespace")?;
         let what = || "set standard streams".to_owned();
         match (self, terminal) {
             (Self::Pipes([stdin, stdout, stderr]), _) => {
-                connect([stdin.as_fd(), stdout.as_fd(), stderr.as_fd()], process.user.uid).during(what)
+                connect([stdin.as_fd(), stdout.as_fd(), stderr.as_fd()], uid).during(what)
             }
             (Self::Terminal, Some(Terminal { master, slave })) => {
-                connect([slave.as_fd(); 3], process.user.uid).during(what)?;
+                connect([slave.as_fd(); 3], uid).during(what)?;
                 channel.send(&Message::Terminal(master)).during(what)
             }
             (Self::Terminal, None) => Err("the process has no terminal".to_owned()),

@@ -64,7 +64,7 @@ impl Server {
         let log =
             request.log.as_ref().map(|path| LogFile::open(path, self.config.log_line_bytes)).transpose();
         let log = log.map_err(|error| format!("log file: {error}"))?;
-        let launched = container::start(&self.config, &self.hierarchies, request)?;
+        let launched = container::start(&self.config, &self.hierarchies, self.users.as_ref(), request)?;
         let pid = launched.pid.as_raw_pid();
         let mut task =
             Task::new(&request.id, true, request.tty, launched).map_err(|error| error.to_string())?;
@@ -113,7 +113,7 @@ impl Server {
         let runs = |task: &&Task| task.init && task.container == request.id && task.exit.is_none();
         let init = self.tasks.values().find(runs).ok_or(None)?;
         let (bundle, cgroup) = self.bundles.get(&request.id).ok_or(None)?;
-        let target = Target { bundle, cgroup, init: init.pidfd.as_fd() };
+        let target = Target { bundle, cgroup, init: init.pidfd.as_fd(), users: self.users.as_ref() };
         let launched = container::exec(&self.hierarchies, target, request).map_err(Some)?;
         let mut task =
             Task::new(&request.id, false, request.tty, launched).map_err(|error| Some(error.to_string()))?;

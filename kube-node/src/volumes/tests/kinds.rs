@@ -39,7 +39,7 @@ async fn files_come_from_objects_and_follow_them() {
     node.put("configmaps", "default", "settings", json!({"data": {"a": "3"}}));
     let mounted = mount(&volumes, &pod).await.unwrap();
     assert_eq!((read(&mounted, "all", "a").as_deref(), read(&mounted, "all", "b")), (Some("3"), None));
-    assert_eq!(volumes.known_pods().await, ["uid-p"]);
+    assert!(node.root().join("pods/uid-p").exists());
     volumes.unmount("uid-p").await.unwrap();
     assert!(!node.root().join("pods/uid-p").exists());
     volumes.unmount("uid-p").await.expect("again");

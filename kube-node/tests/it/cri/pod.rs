@@ -5,7 +5,7 @@ use kube_node::Error;
 use kube_node::adapter::cri::{CgroupDriver, CriConfig, CriRuntime};
 use kube_node::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus,
-    ExecRequest, ImageService, NamespaceMode, PodRef, Runtime, RuntimeEventKind, SandboxConfig,
+    ExecRequest, ImageService, NamespaceMode, PodRef, Resources, Runtime, RuntimeEventKind, SandboxConfig,
     SandboxFilter, SandboxId, SandboxState,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -79,6 +79,7 @@ async fn root_cri_a_pod_lives_and_dies_in_containerd() {
     ports_are_forwarded(runtime, &pod).await;
     a_group_needs_no_user(runtime, &pod).await;
     another_cgroup_driver_is_named(&containerd.runtime).await;
+    a_pod_has_limits_of_its_own(&containerd).await;
 
     let long = run(runtime, &pod, &script("long", "trap 'exit 9' TERM; while :; do sleep 0.1; done")).await;
     commands_run(runtime, &long).await;
@@ -170,6 +171,27 @@ async fn a_group_needs_no_user(runtime: &dyn Runtime, pod: &(SandboxId, SandboxC
     let id = run(runtime, pod, &config).await;
     let log = std::fs::read_to_string(ended(runtime, &id).await.log_path).unwrap();
     assert!(log.contains(" F 0\n") && log.contains(" F 7\n"), "{log}");
+}
+
+async fn a_pod_has_limits_of_its_own(containerd: &Containerd) {
+    let (runtime, mut config, uid) =
+        (&containerd.runtime, sandbox_config(containerd), format!("limited-{}", std::process::id()));
+    config.linux.cgroup_parent = format!("/kubepods/pod{uid}");
+    (config.pod.uid, config.linux.resources.memory_limit) = (uid, Some(64 << 20));
+    let files = [("memory", "memory.limit_in_bytes"), ("", "memory.max")];
+    let files = files
+        .map(|(hierarchy, file)| format!("/sys/fs/cgroup/{hierarchy}{}/{file}", config.linux.cgroup_parent));
+    let limit =
+        || files.iter().find_map(|file| std::fs::read_to_string(file).ok()?.trim().parse::<i64>().ok());
+    let id = runtime.run_sandbox(&config).await.unwrap();
+    assert_eq!(limit(), Some(64 << 20));
+    runtime
+        .update_sandbox(&id, &Resources { memory_limit: Some(96 << 20), ..Resources::default() })
+        .await
+        .unwrap();
+    assert_eq!(limit(), Some(96 << 20));
+    runtime.remove_sandbox(&id).await.unwrap();
+    assert_eq!(limit(), None);
 }
 
 /// The handler `systemd` of the test's containerd makes cgroups with systemd, which does not run here: only what it is asked for can be seen.

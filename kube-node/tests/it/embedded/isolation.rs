@@ -127,7 +127,7 @@ async fn root_a_process_has_its_rights_and_no_more() {
     for line in ["CapBnd:\t00000000a80425fb", "CapPrm:\t0000000000000000", "CapEff:\t0000000000000000"] {
         assert!(user.contains(&line.to_owned()), "{line:?} is in {user:#?}");
     }
-    for line in ["Uid:\t33\t33\t33\t33", "Gid:\t33\t33\t33\t33", "Groups:\t2000 "] {
+    for line in ["Uid:\t33\t33\t33\t33", "Gid:\t33\t33\t33\t33", "Groups:\t33 2000 "] {
         assert!(user.contains(&line.to_owned()), "{line:?} is in {user:#?}");
     }
     node.finish().await;

@@ -16,6 +16,8 @@ mod records;
 mod stream;
 mod suite;
 mod survival;
+mod users;
+mod volumes;
 
 /// Not a test: the supervisors of the other tests are this program, started with this test's name and `argv[0]` `kube-shim`.
 #[test]

@@ -293,6 +293,16 @@ pub(crate) async fn build_image(runtime: &EmbeddedRuntime, name: &str) {
 
 /// The same with more files.
 pub(crate) async fn build_image_with(runtime: &EmbeddedRuntime, name: &str, more: Vec<ImageFile>) {
+    build_image_as(runtime, name, more, ImageConfig::default()).await;
+}
+
+/// An image of the tools with more files and this configuration.
+pub(crate) async fn build_image_as(
+    runtime: &EmbeddedRuntime,
+    name: &str,
+    more: Vec<ImageFile>,
+    config: ImageConfig,
+) {
     let mut files: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
     for tool in [
         "sh", "cat", "sleep", "id", "hostname", "tail", "head", "tty", "stty", "mkdir", "ls", "touch", "env",
@@ -309,7 +319,7 @@ pub(crate) async fn build_image_with(runtime: &EmbeddedRuntime, name: &str, more
     let passwd = b"root:x:0:0:root:/root:/bin/sh\nweb:x:33:33:web:/srv:/bin/sh\n".to_vec();
     files.push(ImageFile { path: "/etc/passwd".into(), source: Source::Bytes(passwd), mode: 0o644 });
     files.extend(more);
-    let config = ImageConfig { env: vec!["PATH=/bin".into()], ..ImageConfig::default() };
+    let config = ImageConfig { env: vec!["PATH=/bin".into()], ..config };
     runtime.image_store().build(name, files, config).await.unwrap();
 }
 

@@ -1,4 +1,7 @@
+use super::mounts::{mounts, special};
 use super::*;
+use crate::seam::{Mount, Resources, SecurityProfile};
+use crate::shim::oci::Memory;
 
 fn inputs<'a>(config: &'a ContainerConfig, image: &'a ImageConfig, identity: &'a Identity) -> Inputs<'a> {
     Inputs {
@@ -12,6 +15,7 @@ fn inputs<'a>(config: &'a ContainerConfig, image: &'a ImageConfig, identity: &'a
         own_capabilities: u64::MAX,
         unified: false,
         shm: Some("/data/sandboxes/s/shm".into()),
+        storage: Storage { volumes: Some("/data/c/volumes".into()), ..Storage::default() },
     }
 }
 
@@ -115,4 +119,18 @@ fn a_memory_limit_is_one_of_memory_and_swap() {
     let limited = limits(&Resources { memory_limit: Some(7), ..Resources::default() });
     assert_eq!(limited.memory, Memory { limit: Some(7), swap: Some(7) });
     assert_eq!(limits(&Resources::default()).memory, Memory::default());
+}
+
+#[test]
+fn an_images_volumes_are_made_where_the_pod_mounts_nothing() {
+    let declared = ["/data", "data/", "/a/../../b", "/", "/pod", "/pod/inner", "/proc/x"];
+    let volumes = declared.map(|path| (path.to_owned(), serde_json::json!({}))).into();
+    let image = ImageConfig { volumes, ..ImageConfig::default() };
+    let config = ContainerConfig {
+        mounts: vec![Mount { container_path: "/pod".into(), ..Mount::default() }],
+        ..ContainerConfig::default()
+    };
+    let all = mounts(&inputs(&config, &image, &Identity::default()));
+    let made = all.iter().filter(|mount| mount.source.starts_with("/data/c/volumes"));
+    assert_eq!(made.map(|mount| &mount.destination).collect::<Vec<_>>(), ["/b", "/data"].map(Path::new));
 }
