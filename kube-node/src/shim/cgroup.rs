@@ -3,6 +3,7 @@
 //!
 //! A group is named by its path below each hierarchy's root, as in `/kubepods/burstable/pod<uid>`.
 
+mod counters;
 mod device_program;
 mod limits;
 mod usage;
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+pub(crate) use counters::{BlockIo, Counters};
 pub(super) use device_program::Instruction;
 pub(crate) use usage::Usage;
 #[cfg(feature = "logind")]

@@ -146,6 +146,7 @@ impl Inputs {
             used: used(stats.at, stats.cpu_nanos, stats.memory_working_set),
             id: stats.id.0.clone(),
             image: member.image.clone(),
+            cgroup: self.groups.get(&member.pod.uid).and_then(|group| group.cgroups.get(&stats.id)).cloned(),
             ..Container::default()
         };
         let group = self.groups.get(&member.pod.uid).and_then(|group| group.containers.get(&stats.id));

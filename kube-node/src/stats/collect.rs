@@ -73,7 +73,7 @@ impl Collector {
         let members = memory.0.assign(&*self.runtime, stats).await?;
         let elsewhere = self.runtime.node_stats().await?;
         let seen = match elsewhere {
-            None => self.look(&members).await?,
+            None => self.look(&members, detail).await?,
             Some(_) => Seen::default(),
         };
         let pods = self.agent.as_ref().map(|(_, table)| table.those(|_| true)).unwrap_or_default();
@@ -111,7 +111,7 @@ impl Collector {
     }
 
     /// Looks at the machine, and at the control groups of the pods that these containers are in.
-    async fn look(&self, members: &[(Member, ContainerStats)]) -> Result<Seen> {
+    async fn look(&self, members: &[(Member, ContainerStats)], detail: Detail) -> Result<Seen> {
         let below_root = |group: &str| {
             self.agent.as_ref().map_or_else(|| group.to_owned(), |(config, _)| config.cgroup(group))
         };
@@ -126,11 +126,16 @@ impl Collector {
                 group: below_root(&cgroup_parent(&pod)),
                 containers: Vec::new(),
                 own_network: !host_network(&pod),
+                counted: None,
             });
             of_pod.containers.push(stats.id.clone());
         }
-        let wanted: Vec<Wanted> = wanted.into_values().collect();
+        let mut wanted: Vec<Wanted> = wanted.into_values().collect();
+        let root =
+            self.agent.as_ref().filter(|_| detail == Detail::All).map(|(config, _)| config.root_dir.clone());
         let look = move || {
+            let disk = root.as_deref().map(groups::device_of);
+            wanted.iter_mut().for_each(|pod| pod.counted.clone_from(&disk));
             let hierarchies = Hierarchies::detect().unwrap_or_default();
             Seen {
                 machine: machine::Files::read(),

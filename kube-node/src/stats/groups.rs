@@ -1,9 +1,9 @@
 //! What the control groups of this machine say of pods.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, path::Path};
 
 use super::machine;
-use super::summary::Interface;
+use super::summary::{Cgroup, Interface};
 use crate::cgroups::find;
 use crate::seam::ContainerId;
 use crate::shim::cgroup::{Hierarchies, Usage};
@@ -17,6 +17,8 @@ pub(super) struct Wanted {
     pub(super) containers: Vec<ContainerId>,
     /// Whether it has a network of its own.
     pub(super) own_network: bool,
+    /// Where its containers' counters are wanted, the device that they are shown for until they have used one, as `major:minor`.
+    pub(super) counted: Option<String>,
 }
 
 /// What the groups of a pod and of its containers use, and what came and went on its network.
@@ -24,6 +26,7 @@ pub(super) struct Wanted {
 pub(super) struct Found {
     pub(super) pod: Usage,
     pub(super) containers: HashMap<ContainerId, Usage>,
+    pub(super) cgroups: HashMap<ContainerId, Cgroup>,
     pub(super) interfaces: Vec<Interface>,
 }
 
@@ -62,8 +65,38 @@ fn of_pod(hierarchies: &Hierarchies, pod: &Wanted, group: &str) -> Found {
             .iter()
             .map(|(id, group)| (ContainerId::clone(id), hierarchies.usage(group)))
             .collect(),
+        cgroups: there
+            .iter()
+            .filter_map(|(id, group)| {
+                Some((ContainerId::clone(id), counted(hierarchies, group, pod.counted.as_ref()?)))
+            })
+            .collect(),
         interfaces,
     }
+}
+
+fn counted(hierarchies: &Hierarchies, group: &str, disk: &str) -> Cgroup {
+    let mut counters = hierarchies.counters(group);
+    if counters.io.is_empty() {
+        counters.io.entry(disk.to_owned()).or_default();
+    }
+    counters.io = counters.io.into_iter().map(|(numbers, io)| (device_name(numbers), io)).collect();
+    Cgroup { path: group.to_owned(), memory_limit: hierarchies.usage(group).limit, counters }
+}
+
+/// The device of the file system that a path is on, as `major:minor`.
+pub(super) fn device_of(path: &Path) -> String {
+    let device = path.ancestors().find_map(|path| rustix::fs::stat(path).ok()).map_or(0, |stat| stat.st_dev);
+    format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device))
+}
+
+/// `/dev/sda` for `8:0`, as dashboards select it.
+fn device_name(numbers: String) -> String {
+    let facts = std::fs::read_to_string(format!("/sys/dev/block/{numbers}/uevent")).unwrap_or_default();
+    facts
+        .lines()
+        .find_map(|line| line.strip_prefix("DEVNAME="))
+        .map_or(numbers, |name| format!("/dev/{name}"))
 }
 
 #[cfg(test)]
@@ -83,6 +116,7 @@ mod tests {
             group: "/kubepods/burstable/podu-1".into(),
             containers: vec![ContainerId("c1".into())],
             own_network: true,
+            counted: None,
         };
         let found = look(&Hierarchies::parse(&line), vec![wanted]).remove("u-1")?;
         Some((found.pod.memory, found.containers.values().next().map(|usage| usage.memory)))

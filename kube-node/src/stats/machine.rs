@@ -108,10 +108,34 @@ pub(super) fn interfaces(text: &str) -> Vec<Interface> {
     let interface = |line: &str| {
         let (name, counts) = line.split_once(':')?;
         let counts: Vec<u64> = counts.split_whitespace().map_while(|n| n.parse().ok()).collect();
-        let [rx_bytes, _, rx_errors, _, _, _, _, _, tx_bytes, _, tx_errors, ..] = counts[..] else {
+        let [
+            rx_bytes,
+            received,
+            rx_errors,
+            rx_dropped,
+            _,
+            _,
+            _,
+            _,
+            tx_bytes,
+            sent,
+            tx_errors,
+            tx_dropped,
+            ..,
+        ] = counts[..]
+        else {
             return None;
         };
-        Some(Interface { name: name.trim().to_owned(), rx_bytes, rx_errors, tx_bytes, tx_errors })
+        let (packets, dropped) = ([received, sent], [rx_dropped, tx_dropped]);
+        Some(Interface {
+            name: name.trim().to_owned(),
+            rx_bytes,
+            rx_errors,
+            tx_bytes,
+            tx_errors,
+            packets,
+            dropped,
+        })
     };
     text.lines().filter_map(interface).collect()
 }
@@ -125,7 +149,7 @@ Inter-|   Receive                                                |  Transmit
  face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed
     lo:     900     10    0    0    0     0          0         0      900      10    0    0    0     0       0          0
   eth1:       7       1    0    0    0     0          0         0        8       1    0    0    0     0       0          0
-  eth0:     100       2    3    0    0     0          0         0      200       4    5    0    0     0       0          0";
+  eth0:     100       2    3    6    0     0          0         0      200       4    5    7    0     0       0          0";
 
     fn files() -> Files {
         Files {
@@ -150,8 +174,15 @@ Inter-|   Receive                                                |  Transmit
         assert_eq!((memory.available_bytes, memory.rss_bytes), (Some(50 * 1024), Some(30 * 1024)));
         assert_eq!((memory.page_faults, memory.major_page_faults), (Some(70), Some(3)));
         let network = files.network(at).unwrap();
-        let expected =
-            Interface { name: "eth0".into(), rx_bytes: 100, rx_errors: 3, tx_bytes: 200, tx_errors: 5 };
+        let expected = Interface {
+            name: "eth0".into(),
+            rx_bytes: 100,
+            rx_errors: 3,
+            tx_bytes: 200,
+            tx_errors: 5,
+            packets: [2, 4],
+            dropped: [6, 7],
+        };
         assert_eq!((network.main, network.interfaces.len()), (expected, 2));
         let processes = files.processes(at).unwrap();
         assert_eq!((processes.maxpid, processes.curproc), (32768, 265));

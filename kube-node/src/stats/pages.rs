@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::summary::{Container, Disk, Interface, Summary, Used};
+use super::summary::{Container, Disk, Summary, Used};
 use super::text::{
     Kind::{self, Counter, Gauge},
     Text, seconds,
@@ -10,18 +10,18 @@ use super::text::{
 use crate::seam::{ContainerState, ContainerStatus};
 
 /// Who is measured.
-type Labels<'a> = Vec<(&'static str, &'a str)>;
+pub(super) type Labels<'a> = Vec<(&'static str, &'a str)>;
 /// A value as text, and when it was measured.
-type Measured = (String, Option<Timestamp>);
+pub(super) type Measured = (String, Option<Timestamp>);
 /// A metric's name, type and description, and how much of it something has.
-type Metric<T> = (&'static str, Kind, &'static str, fn(&T) -> Option<Measured>);
+pub(super) type Metric<T> = (&'static str, Kind, &'static str, fn(&T) -> Option<Measured>);
 
 const NODE: [Metric<Used>; 2] = [
     ("node_cpu_usage_seconds_total", Counter, "[STABLE] CPU time used on the node", cpu),
     ("node_memory_working_set_bytes", Gauge, "[STABLE] Memory in use on the node", memory),
 ];
 
-const CONTAINER: [Metric<Container>; 3] = [
+pub(super) const CONTAINER: [Metric<Container>; 3] = [
     ("container_cpu_usage_seconds_total", Counter, "[STABLE] CPU time used by the container", |c| {
         cpu(&c.used)
     }),
@@ -36,26 +36,6 @@ const POD: [Metric<Used>; 2] = [
     ("pod_memory_working_set_bytes", Gauge, "[STABLE] Memory in use by the pod", memory),
 ];
 
-/// What cAdvisor says of containers besides what is above.
-const DETAILS: [Metric<Container>; 3] = [
-    ("container_memory_usage_bytes", Gauge, "Memory with all page cache", |c| {
-        c.used.memory.and_then(|memory| Some((memory.usage_bytes?.to_string(), Some(memory.time))))
-    }),
-    ("container_memory_rss", Gauge, "Anonymous memory", |c| {
-        c.used.memory.and_then(|memory| Some((memory.rss_bytes?.to_string(), Some(memory.time))))
-    }),
-    ("container_fs_usage_bytes", Gauge, "Bytes that the container has written", |c| {
-        c.rootfs.map(|disk| (disk.used_bytes.to_string(), Some(disk.time)))
-    }),
-];
-
-const NETWORK: [Metric<Interface>; 4] = [
-    ("container_network_receive_bytes_total", Counter, "Bytes received", |i| plain(i.rx_bytes)),
-    ("container_network_receive_errors_total", Counter, "Errors while receiving", |i| plain(i.rx_errors)),
-    ("container_network_transmit_bytes_total", Counter, "Bytes sent", |i| plain(i.tx_bytes)),
-    ("container_network_transmit_errors_total", Counter, "Errors while sending", |i| plain(i.tx_errors)),
-];
-
 const VOLUME: [Metric<Disk>; 6] = [
     ("kubelet_volume_stats_available_bytes", Gauge, "[ALPHA] Free bytes", |d| plain(d.available_bytes)),
     ("kubelet_volume_stats_capacity_bytes", Gauge, "[ALPHA] Size in bytes", |d| plain(d.capacity_bytes)),
@@ -66,7 +46,7 @@ const VOLUME: [Metric<Disk>; 6] = [
 ];
 
 #[expect(clippy::unnecessary_wraps, reason = "a metric's value may be unknown")]
-fn plain(value: u64) -> Option<Measured> {
+pub(super) fn plain(value: u64) -> Option<Measured> {
     Some((value.to_string(), None))
 }
 
@@ -84,7 +64,7 @@ fn start(container: &Container) -> Option<Measured> {
 }
 
 /// Writes each metric with everything that has it.
-fn write<T>(text: &mut Text, metrics: &[Metric<T>], of: &[(Labels<'_>, &T)]) {
+pub(super) fn write<T>(text: &mut Text, metrics: &[Metric<T>], of: &[(Labels<'_>, &T)]) {
     for (name, kind, help, measure) in metrics {
         let mut values = of.iter().filter_map(|(labels, one)| Some((labels, measure(one)?))).peekable();
         if values.peek().is_some() {
@@ -95,7 +75,7 @@ fn write<T>(text: &mut Text, metrics: &[Metric<T>], of: &[(Labels<'_>, &T)]) {
 }
 
 /// Every container, with these labels besides those that say whose it is.
-fn containers<'a>(
+pub(super) fn containers<'a>(
     summary: &'a Summary,
     more: fn(&'a Container) -> Labels<'a>,
 ) -> Vec<(Labels<'a>, &'a Container)> {
@@ -132,22 +112,6 @@ pub(crate) fn resource(summary: Option<&Summary>) -> String {
         text.metric(name, Gauge, help);
         text.value(name, &[], failed, None);
     }
-    text.finish()
-}
-
-/// `/metrics/cadvisor`: the same of containers, in more detail.
-pub(crate) fn cadvisor(summary: &Summary) -> String {
-    let mut text = Text::default();
-    let containers = containers(summary, |one| vec![("name", &one.id), ("image", &one.image)]);
-    write(&mut text, &CONTAINER, &containers);
-    write(&mut text, &DETAILS, &containers);
-    let interfaces = summary.pods.iter().flat_map(|pod| {
-        pod.network.iter().flat_map(|network| &network.interfaces).map(|interface| {
-            let whose = [("pod", pod.pod_ref.name.as_str()), ("namespace", &pod.pod_ref.namespace)];
-            (Vec::from([whose[0], whose[1], ("interface", &interface.name)]), interface)
-        })
-    });
-    write(&mut text, &NETWORK, &interfaces.collect::<Vec<_>>());
     text.finish()
 }
 

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 
 use crate::seam::PodRef;
+use crate::shim::cgroup::Counters;
 
 /// Kubernetes' times have whole seconds.
 fn seconds<S: Serializer>(at: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
@@ -72,6 +73,16 @@ pub(crate) struct Container {
     pub(crate) id: String,
     #[serde(skip)]
     pub(crate) image: String,
+    #[serde(skip)]
+    pub(crate) cgroup: Option<Cgroup>,
+}
+
+/// What only a container's cgroup tells; its block devices are named as in `/dev`.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Cgroup {
+    pub(crate) path: String,
+    pub(crate) memory_limit: Option<u64>,
+    pub(crate) counters: Counters,
 }
 
 /// What there is of everything that runs.
@@ -166,6 +177,11 @@ pub(crate) struct Interface {
     pub(crate) rx_errors: u64,
     pub(crate) tx_bytes: u64,
     pub(crate) tx_errors: u64,
+    /// Received and sent.
+    #[serde(skip)]
+    pub(crate) packets: [u64; 2],
+    #[serde(skip)]
+    pub(crate) dropped: [u64; 2],
 }
 
 /// How many processes there may be, and are.

@@ -6,15 +6,16 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::assemble::{Details, Inputs};
+use super::cadvisor;
 use super::disks::{Counted, OnDisk};
 use super::groups::Found;
-use super::pages::{cadvisor, kubelet, resource};
+use super::pages::{kubelet, resource};
 use super::roster::Member;
-use super::summary::Interface;
+use super::summary::{Cgroup, Interface};
 use crate::node::Left;
 use crate::pod::kept::Kept;
 use crate::seam::{ContainerId, ContainerState, ContainerStats, ContainerStatus, FsUsage, PodRef};
-use crate::shim::cgroup::Usage;
+use crate::shim::cgroup::{BlockIo, Counters, Usage};
 use crate::volumes::Content;
 
 const AT: &str = "2026-01-01T00:10:00Z";
@@ -104,7 +105,9 @@ fn a_pod_uses_what_its_group_does() {
     };
     let eth0 = Interface { name: "eth0".into(), rx_bytes: 10, tx_bytes: 20, ..Interface::default() };
     let containers = HashMap::from([(ContainerId("id-a".into()), usage)]);
-    inputs.groups.insert("u1".into(), Found { pod: usage, containers, interfaces: vec![eth0] });
+    inputs
+        .groups
+        .insert("u1".into(), Found { pod: usage, containers, interfaces: vec![eth0], ..Found::default() });
     inputs.details = Some(Details::default());
     let summary = serde_json::to_value(inputs.summary()).expect("JSON");
     let pod = &summary["pods"][0];
@@ -163,5 +166,45 @@ fn monitoring_finds_containers_by_image_and_the_agent_by_name() {
         "kubelet_running_pods 1\n",
     ] {
         assert!(of_agent.contains(line), "{line} in {of_agent}");
+    }
+}
+
+#[test]
+fn dashboards_find_throttling_block_io_and_packets() {
+    let io =
+        [("/dev/sda".to_owned(), BlockIo { reads: 1, read_bytes: 2, writes: 3, written_bytes: 4 })].into();
+    let counters =
+        Counters { periods: 5, throttled_periods: 6, cache: 7, swap: 8, io, ..Counters::default() };
+    let cgroups =
+        [(ContainerId("id-a".into()), Cgroup { path: "/g".into(), memory_limit: None, counters })].into();
+    let interfaces =
+        vec![Interface { name: "eth0".into(), packets: [9, 10], dropped: [11, 12], ..Interface::default() }];
+    let groups = [("u1".to_owned(), Found { cgroups, interfaces, ..Found::default() })].into();
+    let text = cadvisor(&Inputs { groups, details: Some(Details::default()), ..inputs() }.summary());
+    let own = r#"container="a",pod="web",namespace="shop",name="id-a",image="demo",id="/g""#;
+    let (disk, link) = (
+        format!(r#"{own},device="/dev/sda""#),
+        r#"pod="web",namespace="shop",interface="eth0",name="u1",image="pause""#,
+    );
+    let series = [
+        (
+            ["fs_reads_total", "fs_reads_bytes_total", "fs_writes_total", "fs_writes_bytes_total"],
+            disk.as_str(),
+        ),
+        (["cpu_cfs_periods_total", "cpu_cfs_throttled_periods_total", "memory_cache", "memory_swap"], own),
+        (
+            [
+                "network_receive_packets_total",
+                "network_transmit_packets_total",
+                "network_receive_packets_dropped_total",
+                "network_transmit_packets_dropped_total",
+            ],
+            link,
+        ),
+    ];
+    for (value, (name, labels)) in
+        (1..).zip(series.iter().flat_map(|(names, labels)| names.map(|name| (name, labels))))
+    {
+        assert!(text.contains(&format!("container_{name}{{{labels}}} {value}\n")), "{name} in {text}");
     }
 }
