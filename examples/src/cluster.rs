@@ -65,6 +65,7 @@ pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failur
         return clean::clean(&flags).await;
     }
     let flags = group::seated(flags)?;
+    store::check(&flags)?;
     let start = async |parts: &mut Parts, progress: &mut Progress| start(&flags, parts, progress).await;
     lifecycle::live(shutdown, start, |flags| format!("stopping{}", summary::what_stays(flags))).await
 }

@@ -1,28 +1,29 @@
 #!/usr/bin/env python3
 """What scenarios and benchmarks pull from: OCI layouts, a registry that serves one, and an HTTP proxy. Servers log a line per request."""
 import argparse, base64, hashlib, http.server, json, pathlib, select, socket, ssl, subprocess, time
+from typing import Any, ClassVar
 
 OCI = "application/vnd.oci.image."
 NAME = "org.opencontainers.image.ref.name"
 COMPRESSORS = {"gzip": ["gzip", "-c"], "zstd": ["zstd", "-qc"]}
 
 
-def digest(data):
+def digest(data: bytes) -> str:
     return "sha256:" + hashlib.sha256(data).hexdigest()
 
 
-def blob_path(layout, name):
+def blob_path(layout: pathlib.Path, name: str) -> pathlib.Path:
     return layout / "blobs" / name.replace(":", "/")
 
 
-def index(layout):
+def index(layout: pathlib.Path) -> Any:
     file = layout / "index.json"
     return json.loads(file.read_text()) if file.exists() else {"schemaVersion": 2, "manifests": []}
 
 
-def add(flags):
+def add(flags: argparse.Namespace) -> None:
     """Adds an image of tar files to a layout, and prints the digests of its layers."""
-    def put(data, kind):
+    def put(data: bytes, kind: str) -> dict[str, Any]:
         blob_path(flags.layout, digest(data)).write_bytes(data)
         return {"mediaType": OCI + kind, "digest": digest(data), "size": len(data)}
 
@@ -43,41 +44,44 @@ def add(flags):
 class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
+    flags: ClassVar[argparse.Namespace]
 
-    def head(self, status, length=0, **headers):
+    def head(self, status: int, length: int = 0, **headers: str) -> None:
         self.send_response(status)
-        for name, value in (headers | {"Content_Length": length}).items():
+        for name, value in (headers | {"Content_Length": str(length)}).items():
             self.send_header(name.replace("_", "-"), value)
         self.end_headers()
 
-    def log_request(self, code="-", size="-"):
+    def log_request(self, code: int | str = "-", size: int | str = "-") -> None:
         print(self.command, self.path, int(code), flush=True)
 
 
 class Registry(Handler):
-    def do_HEAD(self):
-        flags = self.server.flags
+    def do_HEAD(self) -> pathlib.Path | None:
+        flags = self.flags
         if flags.auth and self.headers["Authorization"] != "Basic " + base64.b64encode(flags.auth.encode()).decode():
-            return self.head(401, WWW_Authenticate='Basic realm="test"')
+            self.head(401, WWW_Authenticate='Basic realm="test"')
+            return None
         repository, _, which = self.path.split("?")[0].removeprefix("/v2/").rsplit("/", 2)
         tags = {entry["annotations"][NAME]: entry["digest"] for entry in index(flags.layout)["manifests"]}
         which = tags.get(f"{repository}:{which}", which)
         file = blob_path(flags.layout, which)
         if not file.is_file():
-            return self.head(404)
+            self.head(404)
+            return None
         self.head(200, file.stat().st_size, Content_Type=OCI + "manifest.v1+json", Docker_Content_Digest=which)
         return file
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         if file := self.do_HEAD():
             with file.open("rb") as content:
-                if self.server.flags.hold and self.path.split("?")[0].endswith(self.server.flags.hold[0]):
+                if self.flags.hold and self.path.split("?")[0].endswith(self.flags.hold[0]):
                     self.connection.sendfile(content, count=file.stat().st_size // 2)
-                    while not pathlib.Path(self.server.flags.hold[1]).exists():
+                    while not pathlib.Path(self.flags.hold[1]).exists():
                         time.sleep(0.05)
                 self.connection.sendfile(content, offset=content.tell())
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         """An admission webhook that refuses everything."""
         review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         review["response"] = {"uid": review.pop("request")["uid"], "allowed": False, "status": {"message": "the webhook says no"}}
@@ -87,9 +91,9 @@ class Registry(Handler):
 
 
 class Proxy(Handler):
-    def do_CONNECT(self):
+    def do_CONNECT(self) -> None:
         host, port = self.path.rsplit(":", 1)
-        address = dict(pair.split("=") for pair in self.server.flags.hosts).get(host)
+        address = dict(pair.split("=") for pair in self.flags.hosts).get(host)
         if not address:
             return self.head(403)
         with socket.create_connection((address, int(port))) as far:
@@ -100,12 +104,12 @@ class Proxy(Handler):
                 other[near].sendall(data)
 
 
-def serve(flags):
+def serve(flags: argparse.Namespace) -> None:
     server = http.server.ThreadingHTTPServer((flags.address, flags.port), flags.handler, bind_and_activate=False)
     # Not `server_bind`, which asks DNS for the address's name.
     server.socket.bind(server.server_address)
     server.server_activate()
-    server.flags = flags
+    Handler.flags = flags
     if getattr(flags, "tls", None):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(*flags.tls)
@@ -114,7 +118,7 @@ def serve(flags):
     server.serve_forever()
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     commands = parser.add_subparsers(required=True)
     adding, registry, proxy = (commands.add_parser(name) for name in ["add", "serve", "proxy"])

@@ -22,6 +22,8 @@ pub struct Config {
     pub static_pod_validator: Option<PodValidator>,
     /// Time between two looks into that folder, beside those after the kernel has told of a change; default 20 s.
     pub file_check: Duration,
+    /// Plugins that are asked for a registry's credentials before a pull; default none.
+    pub credential_providers: crate::image::CredentialProviders,
     /// Directory for container logs. The agent removes those of its own pods when these are gone. Default `/var/log/pods`.
     pub log_dir: PathBuf,
     /// Folder for a link to each container's log, where log collectors look: `/var/log/containers` on a usual node; default none.
@@ -156,6 +158,7 @@ impl Default for Config {
             root_dir: PathBuf::from("/var/lib/kubelet"),
             static_pod_path: None,
             static_pod_validator: None,
+            credential_providers: Default::default(),
             file_check: Duration::from_secs(20),
             log_dir: PathBuf::from("/var/log/pods"),
             container_log_links: None,

@@ -63,6 +63,7 @@ pub(super) fn first_config(
     dns_address: Option<IpAddr>,
 ) -> Result<kube_node::Config, Failure> {
     let mut config = agent_config(&flags.data_dir, node, flags.node_ip());
+    config.credential_providers = flags.images.credential_providers()?;
     host::configure(&mut config, flags)?;
     config.labels = has_folders();
     config.labels.extend(dns_address.map(|_| dns::label()));
@@ -186,6 +187,7 @@ pub(super) fn agent_config(data_dir: &Path, node: &str, ip: IpAddr) -> kube_node
         root_dir: data_dir.join("kubelet"),
         log_dir: data_dir.join("logs"),
         node_ips: vec![ip],
+        static_pod_validator: Some(crate::pod_validation::validate),
         ..kube_node::Config::default()
     }
 }

@@ -64,7 +64,6 @@ impl ImageFlags {
         network: Arc<dyn NetworkPlugin>,
     ) -> Result<(EmbeddedRuntime, BoxFuture<'static, ()>), Failure> {
         let access = self.access(dir)?;
-        self.install_providers()?;
         let folder = ImportFolder::claim(dir)?;
         let runtime = open_embedded_with(dir, network).await?;
         runtime.image_store().set_registry_access(access);
@@ -76,7 +75,7 @@ impl ImageFlags {
     /// The work that serves `cluster image` for a CRI runtime, which pulls and imports by itself. It never ends.
     ///
     /// # Errors
-    /// With `--private-registry`; if the plugins' configuration is invalid.
+    /// With `--private-registry`.
     pub fn beside_cri(&self, dir: &Path, runtime: &dyn Runtime) -> Result<BoxFuture<'static, ()>, Failure> {
         const OWN: &str = "a CRI runtime has its own settings for registries, as containerd's hosts.toml";
         if self.private_registry.is_some() {
@@ -85,7 +84,6 @@ impl ImageFlags {
         if dir.join(REGISTRIES).exists() {
             tracing::warn!("{} has no effect: {OWN}", dir.join(REGISTRIES).display());
         }
-        self.install_providers()?;
         server::listen(dir, runtime.images(), None)
     }
 
@@ -101,10 +99,14 @@ impl ImageFlags {
         Ok(access)
     }
 
-    fn install_providers(&self) -> Result<(), Failure> {
+    /// The credential provider plugins that the flags name.
+    ///
+    /// # Errors
+    /// If their configuration is invalid, or a program is missing.
+    pub fn credential_providers(&self) -> Result<CredentialProviders, Failure> {
         match (&self.image_credential_provider_config, &self.image_credential_provider_bin_dir) {
-            (Some(config), Some(bin_dir)) => Ok(CredentialProviders::load(config, bin_dir)?.install()?),
-            _ => Ok(()),
+            (Some(config), Some(bin_dir)) => Ok(CredentialProviders::load(config, bin_dir)?),
+            _ => Ok(CredentialProviders::default()),
         }
     }
 }

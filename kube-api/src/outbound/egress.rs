@@ -21,7 +21,7 @@ type Proxy = Box<dyn Fn(&str, u16) -> Option<Tunnel> + Send + Sync>;
 static PROXY: OnceLock<Proxy> = OnceLock::new();
 
 impl ApiServer {
-    /// Sets the proxy through which all servers of this process call the URLs of admission, conversion, authentication and authorization
+    /// Sets the proxy through which all servers of this process call the URLs of admission, conversion, audit, authentication and authorization
     /// webhooks and of OIDC issuers, as `HTTPS_PROXY` does upstream. Services are always called directly. Only the first call counts.
     ///
     /// `tunnel` gets host and port, and returns a connection to them, or `None` for a direct one; the crate `kube-api-dial` makes both. Names

@@ -6,7 +6,7 @@
 mod address;
 mod calls;
 mod client;
-mod egress;
+pub(crate) mod egress;
 mod kubeconfig;
 mod named;
 mod service;

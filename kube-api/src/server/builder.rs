@@ -29,7 +29,6 @@ use crate::config::Config;
 use crate::custom;
 use crate::encrypt::{EncryptedStore, Encryption};
 use crate::error::Result;
-use crate::flow::Flow;
 use crate::kinds::Kinds;
 use crate::metrics::{MeasuredStore, Metrics};
 use crate::node::NodeConnector;
@@ -291,11 +290,14 @@ impl Builder {
         ]
     }
 
+    fn survey(&self) -> Survey<'_> {
+        Survey { kinds: &self.kinds, encryption: self.encryption.as_ref(), requires_keys: self.requires_keys }
+    }
+
     async fn start(self) -> Result<ApiServer> {
         self.config.validate()?;
         self.admission.config.validate()?;
-        let (encryption, requires_keys) = (self.encryption.as_ref(), self.requires_keys);
-        Survey { kinds: &self.kinds, encryption, requires_keys }.check(&*self.store).await?;
+        self.survey().check(&*self.store).await?;
         let clock = self.config.clock;
         let reloads = self.reloads();
         let (plain, calls) = MeasuredStore::over(self.store);
@@ -328,7 +330,6 @@ impl Builder {
             Some(flow) => flow.register(metrics.registry()),
             None => in_flight.register(metrics.registry()),
         }
-        let keeper = flow.as_ref().map(Flow::keeper);
         let auditing = |(policy, sink)| Arc::new(Auditing::new(policy, sink, clock, metrics.registry()));
         let audit = self.audit.map(auditing);
         let inner = Arc::new(Inner {
@@ -345,8 +346,8 @@ impl Builder {
             advertiser,
             here: self.here,
         });
-        if let Some(keeper) = keeper {
-            tokio::spawn(keeper.run(Arc::downgrade(&inner)));
+        if let Some(flow) = &inner.flow {
+            tokio::spawn(flow.keeper().run(Arc::downgrade(&inner)));
         }
         if let Some(aggregator) = aggregator {
             tokio::spawn(aggregator.run(Arc::downgrade(&inner)));

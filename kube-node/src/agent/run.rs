@@ -28,8 +28,8 @@ use crate::{
     config::{Config, Files},
     devices::Devices,
     events::Recorder,
-    metrics::Metrics,
     ledger::Ledger,
+    metrics::Metrics,
     node::{Heartbeat, Machine, report_features},
     objects::Objects,
     packed::Model,
@@ -174,13 +174,7 @@ impl Agent {
             let (ledger, unclaimed) = Ledger::open(&self.config, &name).await;
             let shared = Shared { pressures: pressed, devices: Arc::clone(&devices), closing, ledger };
             let context = Arc::new(self.context(&machine, events, name, shared, &shutdown).await);
-            let collector = Collector {
-                runtime: Arc::clone(&self.runtime),
-                clock: self.clock,
-                config: Arc::clone(&self.config),
-                events: context.events.clone(),
-                seen: BTreeMap::new(),
-            };
+            let collector = self.collector(&context);
             let (table, mirrors) = (self.table.clone(), Mirrors::default());
             let dispatcher = Dispatcher::new(Arc::clone(&context), table, mirrors.clone(), unclaimed);
             let unstaging = context.volumes.unstage_unused(self.config.relist, shutdown.clone());
@@ -228,6 +222,16 @@ impl Agent {
             self.claims.keep_slices(&self.config.node_name),
             podresources::serve(root, resources),
         );
+    }
+
+    fn collector(&self, context: &Context) -> Collector {
+        Collector {
+            runtime: Arc::clone(&self.runtime),
+            clock: self.clock,
+            config: Arc::clone(&self.config),
+            events: context.events.clone(),
+            seen: BTreeMap::new(),
+        }
     }
 
     fn evictor(

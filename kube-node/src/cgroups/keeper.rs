@@ -12,11 +12,13 @@ use crate::{
     Capacity, Files, Result,
     agent::PodTable,
     events::Level,
+    metrics::Metric,
     node::pids_left,
     pod::{
         resize::is_settled,
         resources::{Qos, cgroup_of, cgroup_parent},
     },
+    seam::Resources,
     worker::Context,
 };
 
@@ -56,14 +58,16 @@ pub(crate) async fn keep(context: &Context, table: &PodTable, capacity: Capacity
 }
 
 async fn open(context: &Context) -> Option<Tree> {
-    while context.config.files == Files::Write {
+    if context.config.files == Files::Skip {
+        return None;
+    }
+    loop {
         match context.runtime.isolation("").await {
             Ok(isolation) => return Tree::open(isolation.cgroups?),
             Err(error) => tracing::debug!(%error, "waiting for the runtime's cgroup driver"),
         }
         sleep(Duration::from_secs(1)).await;
     }
-    None
 }
 
 /// Makes this process the last that the OOM killer picks.
@@ -76,12 +80,19 @@ fn protect(score: Option<i32>) {
 }
 
 impl Keeper<'_> {
+    async fn ensure(&self, group: &str, resources: &Resources) -> Result<()> {
+        let began = Instant::now();
+        let ensured = self.tree.ensure(group, resources).await;
+        self.context.metrics.observe(Metric::CgroupManager, "update", began.elapsed());
+        ensured
+    }
+
     async fn node(&self) -> Result<()> {
         let config = &self.context.config;
         let all = plan::all_pods(config, self.capacity, pids_left().all);
         // A limit that the kernel refuses must not cost the classes their weights.
-        let limited = self.tree.ensure(&config.cgroup(ALL_PODS), &all).await;
-        self.tree.ensure(&config.cgroup(BEST_EFFORT), &plan::class(0, 0)).await?;
+        let limited = self.ensure(&config.cgroup(ALL_PODS), &all).await;
+        self.ensure(&config.cgroup(BEST_EFFORT), &plan::class(0, 0)).await?;
         self.weigh(&self.burstable()).await?;
         for group in [ALL_PODS, BURSTABLE, BEST_EFFORT] {
             self.tree.avoid_swap(&config.cgroup(group)).await?;
@@ -105,7 +116,7 @@ impl Keeper<'_> {
     async fn weigh(&self, (own, cpu_millis): &(Vec<String>, i64)) -> Result<()> {
         let group = self.context.config.cgroup(BURSTABLE);
         let foreign = self.tree.foreign_shares(&group, own).await?;
-        self.tree.ensure(&group, &plan::class(*cpu_millis, foreign)).await
+        self.ensure(&group, &plan::class(*cpu_millis, foreign)).await
     }
 
     async fn weigh_until(&self, end: Instant) {
@@ -129,7 +140,7 @@ impl Keeper<'_> {
             };
             let group = self.context.config.cgroup(&cgroup_parent(&pod));
             if self.tree.has(&group).await
-                && let Err(error) = self.tree.ensure(&group, &self.context.pod_resources(&pod)).await
+                && let Err(error) = self.ensure(&group, &self.context.pod_resources(&pod)).await
             {
                 tracing::warn!(pod = %kept.outline().whose, %error, "failed to reconcile the pod's cgroup");
             }

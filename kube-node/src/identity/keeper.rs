@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
 use super::ask::ask;
 use super::request::Purpose;
@@ -101,7 +101,7 @@ impl<T> Keeper<T> {
         loop {
             if let Some(certificate) = &self.certificate {
                 let due = due(certificate.begins(), certificate.ends(), random.f64());
-                sleep_until(self.config.clock.instant(due).max(Instant::now() + LEAST)).await;
+                tokio::join!(sleep(LEAST), self.config.clock.sleep_until(due));
             }
             let [mut pause, longest] = RETRIES;
             while let Err(error) = self.renew(&client).await {

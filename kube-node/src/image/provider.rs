@@ -4,17 +4,15 @@ mod config;
 mod plugin;
 
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::Arc;
 
 pub(crate) use self::config::TokenAttributes;
 pub(crate) use self::plugin::{Account, Plugin};
 use crate::{Error, Result};
 
-static INSTALLED: OnceLock<CredentialProviders> = OnceLock::new();
-
 /// The plugins of a `CredentialProviderConfig` (`kubelet.config.k8s.io/v1`). They serve every runtime, CRI too.
-#[derive(Debug)]
-pub struct CredentialProviders(Vec<Plugin>);
+#[derive(Debug, Clone, Default)]
+pub struct CredentialProviders(Arc<Vec<Plugin>>);
 
 impl CredentialProviders {
     /// Reads what `--image-credential-provider-config` names, a file or a folder of `.json`, `.yaml` and `.yml` files, for the programs in
@@ -25,21 +23,11 @@ impl CredentialProviders {
     pub fn load(config: &Path, bin_dir: &Path) -> Result<Self> {
         let providers = config::read(config).map_err(Error::Invalid)?;
         let plugins = providers.into_iter().map(|provider| Plugin::new(provider, bin_dir));
-        plugins.collect::<Result<_>>().map(Self)
+        plugins.collect::<Result<_>>().map(Arc::new).map(Self)
     }
 
-    /// Makes every agent of this process ask these plugins.
-    ///
-    /// # Errors
-    /// [`Error::Conflict`] the second time.
-    pub fn install(self) -> Result<()> {
-        INSTALLED
-            .set(self)
-            .map_err(|_| Error::Conflict("credential providers are installed already".to_owned()))
-    }
-
-    pub(crate) fn installed() -> &'static [Plugin] {
-        INSTALLED.get().map_or(&[], |providers| &providers.0)
+    pub(crate) fn plugins(&self) -> &[Plugin] {
+        &self.0
     }
 }
 

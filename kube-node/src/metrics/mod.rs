@@ -10,7 +10,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::Result;
 use crate::stats::text::{Kind, Text};
 use histogram::{DEFAULT_BUCKETS, Histogram};
 pub(crate) use probes::Probed;
@@ -80,11 +79,11 @@ impl Metrics {
     }
 
     /// Times a call of the runtime.
-    pub(crate) async fn operation<T>(
+    pub(crate) async fn operation<T, E>(
         &self,
         name: &'static str,
-        call: impl Future<Output = Result<T>>,
-    ) -> Result<T> {
+        call: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
         let began = Instant::now();
         let result = call.await;
         let (took, mut state) = (began.elapsed(), self.0.lock());
@@ -144,7 +143,7 @@ mod tests {
         let metrics = Metrics::default();
         let slow = async {
             tokio::time::sleep(Duration::from_millis(300)).await;
-            Ok(())
+            Ok::<_, ()>(())
         };
         metrics.operation("pull_image", slow).await.unwrap();
         metrics

@@ -19,7 +19,8 @@ impl Backoff {
     pub(crate) fn until(entry: Option<&Self>, failed: Timestamp, now: Timestamp) -> Option<Timestamp> {
         let entry = entry.filter(|e| failed.duration_since(e.updated) <= FORGET)?;
         let until = failed + entry.delay;
-        (now < until).then_some(until)
+        // A failure that lies well ahead was before the clock was set back.
+        (failed - FIRST..until).contains(&now).then_some(until)
     }
 
     /// The entry after another attempt at `now`.

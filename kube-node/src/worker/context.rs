@@ -15,8 +15,8 @@ use crate::{
     devices::Devices,
     events::Recorder,
     kernel::{self, Version},
-    network::resolv,
     ledger::Ledger,
+    network::resolv,
     objects::Objects,
     packed::Model,
     pod::{

@@ -47,6 +47,8 @@ pub(crate) use stage::{Stage, Stages};
 const RETRY: SignedDuration = SignedDuration::from_secs(2);
 /// How long a pod without news goes between two looks.
 const AUDIT: Duration = Duration::from_secs(60);
+/// How long a pod in `ImagePullBackOff` goes between two looks: somebody may load its image.
+const IMAGE_AUDIT: Duration = Duration::from_secs(10);
 
 /// Drives one pod from its first sight to its end.
 pub(crate) struct Worker {
@@ -75,6 +77,8 @@ pub(crate) struct Worker {
     told_backoff: BTreeMap<String, Timestamp>,
     /// What failed, and not to be begun again before when.
     held: BTreeMap<Busy, Timestamp>,
+    /// The images that could not be pulled and that the node lacks, by container.
+    absent_images: BTreeMap<String, String>,
     done: bool,
     /// When the pod came or was deleted, until the API server is told what has become of that.
     untold_since: Option<Timestamp>,
@@ -84,6 +88,8 @@ pub(crate) struct Worker {
     unplaced: bool,
     /// Whether a container had not got yet what it may use.
     resizing: bool,
+    /// By how much the clock had been set when the times of retries were made.
+    clock_step: SignedDuration,
 }
 
 /// What is known of a pod when its worker begins.
@@ -120,11 +126,13 @@ impl Worker {
             last_words: BTreeMap::new(),
             told_backoff: BTreeMap::new(),
             held: BTreeMap::new(),
+            absent_images: BTreeMap::new(),
             done: false,
             untold_since: matches!(admission, Admission::Fits).then_some(now),
             stage: None,
             unplaced: false,
             resizing: false,
+            clock_step: context.clock.step(),
             context,
         };
         worker.remember_restarts();
@@ -248,6 +256,7 @@ impl Worker {
     /// Plans, begins what the plan says, reports; until when to sleep.
     fn step(&mut self) -> Instant {
         let now = self.context.clock.now();
+        self.follow_clock();
         self.check_deadline(now);
         let subject = self.subject();
         self.probes.follow(&subject, &self.observed, &mut self.memory);
@@ -283,7 +292,7 @@ impl Worker {
             [planned.wake, self.report_after, self.mounted.renew, self.active_deadline(), retry, silence];
         let held = self.held.values().copied();
         let next = wakes.into_iter().flatten().chain(held).filter(|at| *at > now).min();
-        let audit = Instant::now() + AUDIT;
+        let audit = Instant::now() + if self.absent_images.is_empty() { AUDIT } else { IMAGE_AUDIT };
         next.map_or(audit, |at| clock.instant(at).min(audit))
     }
 

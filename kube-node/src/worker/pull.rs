@@ -30,6 +30,7 @@ pub(super) async fn ensure(subject: &Subject, container: &PodContainer) -> Resul
         say(Level::Warning, "InspectFailed", message.clone());
         StartError::image("ImageInspectError", message, &image)
     })?;
+    let is_absent = present.is_none();
     match (present, policy) {
         (Some(status), "IfNotPresent" | "Never") => {
             let message = format!("Container image {image:?} already present on machine");
@@ -43,7 +44,7 @@ pub(super) async fn ensure(subject: &Subject, container: &PodContainer) -> Resul
         }
         _ => {}
     }
-    pull(subject, container, &image).await
+    pull(subject, container, &image).await.map_err(|error| StartError { is_absent, ..error })
 }
 
 /// `Always` for `latest` and untagged images, else `IfNotPresent`; the API server normally fills this in.
@@ -67,7 +68,12 @@ async fn pull(subject: &Subject, container: &PodContainer, image: &str) -> Resul
     auths.extend(Box::pin(plugins::credentials(subject, image)).await);
     let report =
         |progress| say(Level::Normal, "PullProgress", format!("Pulling image {image:?}: {progress}"));
-    match reporting(fetch(&*images, image, &auths), report).await {
+    match subject
+        .context
+        .metrics
+        .operation("pull_image", reporting(fetch(&*images, image, &auths), report))
+        .await
+    {
         Ok(status) => {
             let took = format!("{:.3}s", began.elapsed().as_secs_f64());
             let text = format!(

@@ -32,15 +32,17 @@ pub(super) struct StartError {
     pub(super) message: String,
     /// The image, when that is the trouble.
     pub(super) image: Option<String>,
+    /// Whether the node does not have that image.
+    pub(super) is_absent: bool,
 }
 
 impl StartError {
     pub(super) fn new(reason: &'static str, message: String) -> Self {
-        Self { reason, message, image: None }
+        Self { reason, message, image: None, is_absent: false }
     }
 
     pub(super) fn image(reason: &'static str, message: String, image: &str) -> Self {
-        Self { reason, message, image: Some(image.to_owned()) }
+        Self { reason, message, image: Some(image.to_owned()), is_absent: false }
     }
 }
 

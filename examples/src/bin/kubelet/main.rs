@@ -31,6 +31,7 @@ fn main() -> ExitCode {
     roles::main_logging(flags.level(), |shutdown| async move {
         let mut settings = flags.settings()?;
         settings.agent.static_pod_validator = Some(pod_validation::validate);
+        settings.agent.credential_providers = flags.images.credential_providers()?;
         for (field, reason) in settings.ignored() {
             tracing::warn!("{field} has no effect: {reason}");
         }

@@ -222,6 +222,10 @@ impl Runtime for Hosting {
         Arc::new(Images(self.inner.images()))
     }
 
+    async fn handlers(&self) -> Result<Vec<String>> {
+        self.inner.handlers().await
+    }
+
     async fn isolation(&self, handler: &str) -> Result<Isolation> {
         self.inner.isolation(handler).await
     }

@@ -45,6 +45,7 @@ pub(super) async fn start(
         dns::serve(&flags, name, client.clone(), others, parts).await?;
         config.labels.extend([dns::label()]);
     }
+    config.credential_providers = flags.images.credential_providers()?;
     host::configure(&mut config, &flags)?;
     config.cluster_dns.clone_from(&joined.settings.dns);
     config.cluster_domain.clone_from(&joined.settings.domain);

@@ -16,6 +16,7 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 
 use super::place::Place;
+use crate::outbound::egress::{self, Stream};
 use crate::outbound::refusal;
 
 type Connection = SendRequest<Full<Bytes>>;
@@ -85,16 +86,23 @@ impl Client {
     }
 
     async fn dial(&self) -> Result<Connection, String> {
-        let text = |error: std::io::Error| error.to_string();
-        let addresses =
-            tokio::net::lookup_host((self.place.host.as_str(), self.place.port)).await.map_err(text)?;
-        let stream = connect(addresses).await?;
-        stream.set_nodelay(true).map_err(text)?;
+        let stream = self.stream().await?;
         let Some(tls) = &self.place.tls else { return open(TokioIo::new(stream)).await };
         let name = ServerName::try_from(self.place.host.clone()).map_err(|error| error.to_string())?;
         let connector = tokio_rustls::TlsConnector::from(Arc::clone(tls));
         let stream = connector.connect(name, stream).await.map_err(|error| format!("tls: {error}"))?;
         open(TokioIo::new(stream)).await
+    }
+
+    async fn stream(&self) -> Result<Box<dyn Stream>, String> {
+        let Place { host, port, tls, .. } = &self.place;
+        let text = |error: std::io::Error| error.to_string();
+        if let Some(tunnel) = tls.as_ref().and_then(|_| egress::tunnel(host, *port)) {
+            return tunnel.await.map_err(text);
+        }
+        let stream = connect(tokio::net::lookup_host((host.as_str(), *port)).await.map_err(text)?).await?;
+        stream.set_nodelay(true).map_err(text)?;
+        Ok(Box::new(stream))
     }
 }
 

@@ -274,6 +274,22 @@ async fn an_image_that_cannot_be_pulled_is_told_and_tried_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_loaded_image_ends_the_back_off() {
+    let cluster = Cluster::new();
+    let broken = Script { pull_error: Some("no such image".to_owned()), ..Script::default() };
+    cluster.runtime.script("late:1", broken);
+    cluster.start();
+    cluster.api.put("pods", pod("p", "Always", json!([{"name": "c", "image": "late:1"}])));
+    // The next pull is due after 610 s.
+    tokio::time::sleep(Duration::from_secs(400)).await;
+    cluster.runtime.script("late:1", Script::default());
+    cluster.runtime.images().pull("late:1", None).await.expect("the image");
+    let loaded = tokio::time::Instant::now();
+    cluster.until("p", "running", |p| phase(p) == "Running").await;
+    assert!(loaded.elapsed() < Duration::from_secs(12), "{:?}", loaded.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_pull_secret_that_is_not_there_is_told() {
     let cluster = Cluster::new();
     cluster.start();

@@ -26,7 +26,7 @@ fn plugin(config: &str, answer: &str) -> (Result<Plugin>, tempfile::TempDir) {
     fs::write(folder.path().join("answer"), format!("{{{head}, {auth}, {answer}}}")).unwrap();
     (
         CredentialProviders::load(folder.path(), Path::new("/bin"))
-            .map(|mut providers| providers.0.remove(0)),
+            .map(|providers| std::sync::Arc::into_inner(providers.0).unwrap().remove(0)),
         folder,
     )
 }

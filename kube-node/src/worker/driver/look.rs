@@ -44,11 +44,23 @@ impl Worker {
         self.last_words.retain(|id, _| found.iter().any(|c| c.id == *id));
         self.memory.given.retain(|id, _| found.iter().any(|c| c.id == *id));
         self.adopt(&found).await;
+        self.find_images().await;
         let observed = Observed::new(sandboxes, found);
         if let Some(ready) = observed.ready_sandbox() {
             self.memory.addresses.clone_from(&ready.ips);
         }
         Ok(observed)
+    }
+
+    /// Ends the back-off of containers whose image has come by another way.
+    async fn find_images(&mut self) {
+        for (name, image) in std::mem::take(&mut self.absent_images) {
+            if !matches!(self.context.runtime.images().status(&image).await, Ok(Some(_))) {
+                self.absent_images.insert(name, image);
+            } else if let Some(problem) = self.memory.problems.get_mut(&name) {
+                problem.until = self.context.clock.now();
+            }
+        }
     }
 
     /// Finds out what containers have that run already.

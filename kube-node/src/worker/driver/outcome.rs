@@ -37,6 +37,18 @@ impl Worker {
         }
     }
 
+    /// Ends all pauses once the clock was set: after a step backwards they would last for the length of the step.
+    pub(super) fn follow_clock(&mut self) {
+        if self.context.clock.has_stepped_since(self.clock_step) {
+            self.clock_step = self.context.clock.step();
+            (self.report_after, self.memory.sandbox_retry) = (None, None);
+            let now = self.context.clock.now();
+            self.memory.mount_retry = self.memory.mount_retry.map(|_| now);
+            self.memory.problems.values_mut().for_each(|problem| problem.until = now);
+            self.held.clear();
+        }
+    }
+
     pub(super) fn finish(&mut self, busy: Option<Busy>, outcome: Outcome) {
         if let Some(busy) = &busy {
             self.memory.busy.remove(busy);
@@ -92,6 +104,7 @@ impl Worker {
 
     fn started(&mut self, name: &str, result: Result<Given, StartError>, now: Timestamp) {
         self.starts.remove(name);
+        self.absent_images.remove(name);
         match result {
             Err(error) => self.remember_problem(name, error, now),
             Ok((id, resources)) => {
@@ -135,6 +148,7 @@ impl Worker {
         let later = Some((now + next.delay / 5, "ImagePullBackOff", text));
         let problem =
             Problem { reason: error.reason, message: error.message, until: now + next.delay, later };
+        self.absent_images.extend(error.is_absent.then(|| (name.to_owned(), image)));
         self.memory.problems.insert(name.to_owned(), problem);
     }
 

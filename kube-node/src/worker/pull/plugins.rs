@@ -8,7 +8,7 @@ use kube::Api;
 
 use super::keyring;
 use crate::image::provider::{Account, Plugin, TokenAttributes};
-use crate::image::{CredentialProviders, normalize, repository};
+use crate::image::{normalize, repository};
 use crate::pod::spec::{pod_ref, spec_of};
 use crate::seam::RegistryAuth;
 use crate::worker::ops::Subject;
@@ -17,7 +17,7 @@ use crate::{Error, Result};
 /// What the plugins for this image say. One that fails is skipped, as upstream does; why is for the node's log, since its output is not the pod's.
 pub(super) async fn credentials(subject: &Subject, image: &str) -> Vec<RegistryAuth> {
     let (name, mut auths) = (normalize(image), Vec::new());
-    for plugin in CredentialProviders::installed() {
+    for plugin in subject.context.config.credential_providers.plugins() {
         if !plugin.match_images().iter().any(|place| keyring::is_meant(place, &name)) {
             continue;
         }
