@@ -29,6 +29,10 @@ pub struct Routes {
     nowhere: Arc<Backend>,
 }
 
+// The locks inside guard caches of verified passwords, which a panic leaves valid.
+impl std::panic::UnwindSafe for Routes {}
+impl std::panic::RefUnwindSafe for Routes {}
+
 #[derive(Debug, Default)]
 struct Host {
     /// The ones that count more come first.

@@ -14,6 +14,10 @@ use crate::{Error, Result};
 #[derive(Debug, Clone, Default)]
 pub struct CredentialProviders(Arc<Vec<Plugin>>);
 
+// The locks inside guard caches of credentials, which a panic leaves valid.
+impl std::panic::UnwindSafe for CredentialProviders {}
+impl std::panic::RefUnwindSafe for CredentialProviders {}
+
 impl CredentialProviders {
     /// Reads what `--image-credential-provider-config` names, a file or a folder of `.json`, `.yaml` and `.yml` files, for the programs in
     /// `bin_dir`. Blocks.

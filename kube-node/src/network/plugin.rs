@@ -28,6 +28,9 @@ pub struct RoutedNetwork {
     audit: OnceLock<AbortOnDropHandle<()>>,
 }
 
+// Only its own audit shares the state, and that ends with it.
+impl std::panic::UnwindSafe for RoutedNetwork {}
+
 #[derive(Debug)]
 struct Inner {
     config: NetworkConfig,
