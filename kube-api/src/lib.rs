@@ -124,65 +124,31 @@
 //! - [`pki`], [`serve`], [`token`] and [`node`] connect the server with the outside; `outbound` makes its own
 //!   calls, to webhooks and to those who know users. [`encrypt`] stands before the store.
 
-pub mod admission;
-mod advertise;
-mod aggregate;
-mod allocate;
-mod apply;
-pub mod audit;
-pub mod auth;
-mod body;
 mod bootstrap;
-mod budget;
-mod cache;
 mod catalog;
-mod clock;
-mod config;
-pub mod convert;
-mod custom;
-mod dated;
-pub mod decode;
-pub mod discovery;
-mod encode;
-pub mod encrypt;
-mod error;
-pub mod field;
-mod flow;
-mod gates;
-pub mod kinds;
-mod level;
-mod metrics;
-pub mod node;
-mod object;
-pub mod openapi;
-mod outbound;
-pub mod patch;
-mod pieces;
-pub mod pki;
-mod pointer;
-mod present;
-mod protobuf;
+mod extension;
+mod net;
+mod policy;
 mod registry;
-mod reload;
-pub mod request;
-mod rules;
-pub mod schema;
-pub mod selector;
-pub mod serve;
 mod server;
-mod status;
-mod subresource;
-mod survey;
-pub mod table;
-pub mod token;
-mod view;
 
-pub use advertise::EndpointReconciler;
-pub use auth::User;
-pub use body::Body;
-pub use clock::Clock;
-pub use config::Config;
-pub use error::{Error, FieldConflict, Result, Target};
-pub use gates::FeatureGates;
+pub use bootstrap::advertise::EndpointReconciler;
+pub use catalog::{discovery, openapi};
+pub use kube_api_clock::Clock;
+pub use kube_api_kinds::{convert, kinds, table};
+pub use kube_api_pki::{pki, token};
+pub use kube_api_schema::error::{Error, FieldConflict, Result, Target};
+pub use kube_api_schema::gates::FeatureGates;
+pub use kube_api_schema::{decode, field, patch, schema, selector};
+pub use kube_api_storage::body::Body;
+pub use kube_api_storage::config::Config;
+pub use kube_api_storage::user::User;
+pub use kube_api_storage::{encrypt, request};
 pub use kube_api_values::quantity;
+pub use net::{node, serve};
+pub use policy::{admission, audit, auth};
 pub use server::{ApiServer, AsUser, Builder, ResponseFuture};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

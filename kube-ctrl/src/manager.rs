@@ -2,7 +2,7 @@
 
 use crate::certificates::{Authority, SIGNERS};
 use crate::nodelifecycle::EvictionRates;
-use crate::runner::{Executor, Informers, Queue, Reconcile, Recorder, Wiring, Worker};
+use crate::runner::{Controller, Driver, Erased, Executor, Informers, Queue, Reconcile, Recorder, Wiring};
 use crate::{Config, Error, Metrics, Result, upstream};
 use futures::future::{BoxFuture, join_all};
 use kube::Client;
@@ -214,9 +214,12 @@ impl ControllerManager {
 impl Starter {
     /// Wires a controller; its workers start once the caches are full that it asks for.
     pub(crate) fn add<R: Reconcile>(&mut self, make: impl FnOnce(&Arc<Informers>) -> R) -> Result<()> {
-        let client = self.client();
-        let informers = Arc::new(self.informers.share(client.clone(), self.is_guest));
-        let controller = make(&informers);
+        let informers = Arc::new(self.informers.share(self.client(), self.is_guest));
+        self.wire(Arc::new(Erased(Arc::new(make(&informers)))), informers);
+        Ok(())
+    }
+
+    fn wire(&mut self, controller: Arc<dyn Controller>, informers: Arc<Informers>) {
         let (name, clock) = (controller.name(), self.config.clock);
         let queue = self.queue(name);
         let (wiring, shutdown) = (Wiring::new(informers.clone(), queue.clone()), self.shutdown.clone());
@@ -225,13 +228,12 @@ impl Starter {
         let timers = queue.clone();
         let upkeep = async move { tokio::join!(refilling, timers.follow(clock)).0 };
         self.tasks.spawn(async move { shutdown.run_until_cancelled(upkeep).await });
-        let (recorder, writer) = Recorder::new(client, clock);
+        let (recorder, writer) = Recorder::new(informers.client(), clock);
         self.tasks.spawn(writer.run(self.shutdown.clone()));
         let executor = Executor::new(informers.clone(), recorder, name);
         let (workers, metrics) = (controller.workers(), self.metrics.clone());
-        let worker = Worker::new(Arc::new(controller), queue, executor, clock).counting(metrics.clone());
-        let worker = Arc::new(worker);
-        self.metrics.ask(Arc::<Worker<R>>::downgrade(&worker));
+        let worker = Arc::new(Driver { controller, queue, executor, clock, metrics: metrics.clone() });
+        self.metrics.ask(Arc::<Driver>::downgrade(&worker));
         let start: StartWorkers = Box::new(move |tasks, shutdown| {
             metrics.runs(name);
             for _ in 0..workers {
@@ -239,7 +241,6 @@ impl Starter {
             }
         });
         self.waiting.push(Waiting { name, informers, start });
-        Ok(())
     }
 
     /// The client that the next controller acts with.

@@ -25,6 +25,7 @@ pub struct Config {
     /// Plugins that are asked for a registry's credentials before a pull; default none.
     pub credential_providers: crate::image::CredentialProviders,
     /// Directory for container logs. The agent removes those of its own pods when these are gone. Default `/var/log/pods`.
+    /// With [`Files::Skip`] it may be empty: then logs come from [`Runtime::logs`](crate::seam::Runtime::logs).
     pub log_dir: PathBuf,
     /// Folder for a link to each container's log, where log collectors look: `/var/log/containers` on a usual node; default none.
     pub container_log_links: Option<PathBuf>,
@@ -238,7 +239,8 @@ impl Config {
             check_pattern(pattern)
                 .map_err(|text| Error::Invalid(format!("allowed_unsafe_sysctls: {text}")))?;
         }
-        if !self.root_dir.is_absolute() || !self.log_dir.is_absolute() {
+        let has_no_logs = self.files == Files::Skip && self.log_dir.as_os_str().is_empty();
+        if !self.root_dir.is_absolute() || !(self.log_dir.is_absolute() || has_no_logs) {
             return invalid("root_dir, log_dir: must be absolute");
         }
         if !self.cgroup_root.starts_with('/') || self.cgroup_root.split('/').any(|part| part == "..") {

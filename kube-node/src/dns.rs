@@ -13,23 +13,6 @@ use crate::{
     seam::DnsConfig,
 };
 
-/// What a resolv.conf says.
-pub(crate) fn parse_resolv_conf(text: &str) -> DnsConfig {
-    let mut dns = DnsConfig::default();
-    for line in text.lines() {
-        let mut words = line.split_whitespace();
-        let kind = words.next().unwrap_or_default();
-        let rest = words.map(str::to_owned);
-        match kind {
-            "nameserver" => dns.servers.extend(rest.take(1)),
-            "search" | "domain" => dns.searches = rest.collect(),
-            "options" => dns.options = rest.collect(),
-            _ => {}
-        }
-    }
-    dns
-}
-
 /// The DNS configuration of a pod by its `dnsPolicy` and `dnsConfig`; `host` is the node's own.
 pub(crate) fn pod_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig {
     let spec = spec_of(pod);

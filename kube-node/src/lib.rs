@@ -117,23 +117,18 @@
 
 pub mod adapter;
 mod agent;
-mod cdi;
 mod cgroups;
 mod claims;
 mod config;
 mod devices;
 mod dns;
 mod env;
-mod error;
 mod events;
-mod files;
 pub mod identity;
 pub mod image;
-mod kernel;
 mod ledger;
 pub mod log;
 mod metrics;
-pub mod network;
 mod node;
 mod objects;
 mod packed;
@@ -143,21 +138,26 @@ mod podresources;
 mod probe;
 mod rpc;
 pub mod runtime;
-pub mod seam;
 pub mod server;
 mod settings;
-pub mod shim;
 mod stats;
-#[cfg(feature = "testing")]
-pub mod testing;
 mod volumes;
 mod worker;
 
 pub use agent::{Agent, ShutdownGrace, ShutdownSwitch};
 pub use config::{Capacity, Config, Files, PodValidator};
-pub use error::{Error, Result};
-pub use kube_ctrl_informer::Clock;
+pub use kube_api_clock::Clock;
+#[cfg(feature = "embedded")]
+pub use kube_node_runtime::{network, shim};
+pub use kube_node_seam as seam;
+#[cfg(feature = "testing")]
+pub use kube_node_seam::testing;
+pub use kube_node_seam::{Error, Result};
 pub use node::{EvictionHard, EvictionSoft};
 pub use server::KubeletServer;
 pub use settings::Settings;
 pub use volumes::VolumeFolders;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -3,12 +3,12 @@
 use std::sync::OnceLock;
 
 use sha2::{Digest, Sha512};
+use kube_api_storage::encode::Format;
+use kube_api_kinds::kinds::Kinds;
 
-use crate::aggregate::Apis;
-use crate::discovery;
-use crate::encode::Format;
-use crate::kinds::Kinds;
-use crate::openapi::Document;
+use crate::catalog::aggregated::Apis;
+use crate::catalog::discovery;
+use crate::catalog::openapi::Document;
 
 /// Aggregated discovery in each format, of `/apis` and of `/api`, made when it is first asked for.
 #[derive(Debug, Default)]

@@ -5,18 +5,27 @@
 
 mod converted;
 mod documents;
+mod known;
+mod lookup;
+mod reader;
 mod resource;
+pub(crate) mod aggregated;
+pub mod discovery;
+pub mod openapi;
+pub(crate) mod view;
 mod served;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::aggregate::Apis;
-use crate::cache::Cache;
-use crate::error::{Error, Result};
-use crate::kinds::{Kind, Kinds};
-use crate::openapi::OpenApi;
+use kube_api_storage::cache::Cache;
+use kube_api_schema::error::{Error, Result};
+use kube_api_kinds::kinds::{Kind, Kinds};
 
+use crate::catalog::aggregated::Apis;
+use crate::catalog::openapi::OpenApi;
+
+pub(crate) use reader::{Reader, check_fields};
 pub(crate) use served::Served;
 
 use documents::Discovery;

@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use kube_api_storage::cache::Cache;
+use kube_api_kinds::kinds::{Kind, Kinds};
+
 use super::converted::Converted;
-use crate::cache::Cache;
-use crate::kinds::{Kind, Kinds};
 
 /// Group and plural that objects are stored under; the group without a name is none.
 pub(super) type Place = (Option<Cow<'static, str>>, Cow<'static, str>);

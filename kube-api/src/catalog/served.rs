@@ -7,17 +7,17 @@ use kube_store::Store;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use kube_api_storage::cache::{Cache, reader};
+use kube_api_storage::config::Config;
+use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_storage::keys;
 
 use super::Catalog;
 use super::converted::Converted;
 use super::documents::Discovery;
 use super::resource::{Place, Resource, by_place};
-use crate::aggregate::{Api, Apis};
-use crate::cache::{Cache, reader};
-use crate::config::Config;
-use crate::kinds::{Kind, Kinds};
-use crate::openapi::OpenApi;
-use crate::registry::keys;
+use crate::catalog::aggregated::{Api, Apis};
+use crate::catalog::openapi::OpenApi;
 
 /// The catalog that counts now. Reading it costs no more than a count of readers; those who change it take turns.
 #[derive(Debug)]

@@ -1,16 +1,18 @@
 //! Applying configurations on the server.
 
 use serde_json::Value;
+use kube_api_kinds::apply;
+use kube_api_kinds::apply::{Compared, Live, Operation, Refusal, Scope};
+use kube_api_schema::decode;
+use kube_api_schema::decode::Decoded;
+use kube_api_schema::error::{Error, Result};
+use kube_api_kinds::kinds::Part;
+use kube_api_schema::object::meta;
+use kube_api_schema::pointer::Reach;
+use kube_api_storage::request::WriteOptions;
+use kube_api_schema::schema::{CheckError, FieldValidation};
 
 use super::{Form, Proposal, Registry, Subject, Written};
-use crate::apply::{self, Compared, Live, Operation, Refusal, Scope};
-use crate::decode::{self, Decoded};
-use crate::error::{Error, Result};
-use crate::kinds::Part;
-use crate::object::meta;
-use crate::pointer::Reach;
-use crate::request::WriteOptions;
-use crate::schema::{CheckError, FieldValidation};
 
 /// A configuration that somebody applies, and what they should be warned about.
 #[derive(Debug)]

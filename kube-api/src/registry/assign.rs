@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use kube_api_kinds::apply::Live;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object::{field_mut, is_deleting, map_mut, meta, text};
+use kube_api_schema::pointer::Reach;
+use kube_api_storage::request::WriteOptions;
 
 use super::commit::Decided;
 use super::update::ATTEMPTS;
 use super::{Registry, Subject};
-use crate::apply::Live;
-use crate::error::{Error, Result};
-use crate::object::{field_mut, is_deleting, map_mut, meta, text};
-use crate::pointer::Reach;
-use crate::request::WriteOptions;
 
 /// A scheduler's decision.
 #[derive(Debug)]

@@ -9,13 +9,15 @@ use kube_store::{
 };
 use serde_json::Value;
 use tokio::sync::Mutex;
+use kube_api_storage::stored::Stored;
+use kube_api_storage::keys;
+use kube_api_schema::error::{Error, Result, Target};
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::object::meta;
 
-use super::{Registry, Stored, Subject, keys, stored_bytes};
-use crate::admission::quota::{Change, charge, constraints, count, is_counted, uncounted};
-use crate::admission::stays;
-use crate::error::{Error, Result, Target};
-use crate::kinds::Kind;
-use crate::object::meta;
+use super::{Registry, Subject, stored_bytes};
+use crate::policy::admission::quota::{Change, charge, constraints, count, is_counted, uncounted};
+use crate::policy::admission::stays;
 
 /// How often a write is tried again when a quota or the namespace changed meanwhile.
 const ATTEMPTS: usize = 20;
@@ -152,7 +154,7 @@ impl Registry {
 
     /// `false` if it is known that no quota counts an object.
     pub(super) fn may_have_quotas(&self, subject: &Subject) -> bool {
-        if !self.has_quotas
+        if !self.admission.has_quotas
             || subject.namespace.is_empty()
             || !is_counted((&subject.kind.group, &subject.kind.plural))
         {

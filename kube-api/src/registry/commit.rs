@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use kube_store::{PutRequest, Revision, Swap};
 use serde_json::Value;
+use kube_api_storage::stored::Stored;
+use kube_api_storage::keys;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object;
 
 use super::charge::Step;
 use super::graceful::is_finished;
-use super::{Registry, Stored, Subject, Written, keys};
-use crate::error::{Error, Result};
-use crate::object;
+use super::{Registry, Subject, Written};
 
 /// A write that nobody has refused.
 #[derive(Debug)]

@@ -1,16 +1,16 @@
 //! Creating.
 
 use serde_json::Value;
+use kube_api_schema::budget;
+use kube_api_schema::decode::Decoded;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object::{clear_meta, given_version, meta, set_meta};
+use kube_api_storage::request::WriteOptions;
 
 use super::commit::Decided;
 use super::shape::address;
 use super::{Form, Proposal, Registry, Subject, Written};
-use crate::admission::{Operation, Review};
-use crate::budget;
-use crate::decode::Decoded;
-use crate::error::{Error, Result};
-use crate::object::{clear_meta, given_version, meta, set_meta};
-use crate::request::WriteOptions;
+use crate::policy::admission::{Operation, Review};
 
 /// How often another name is tried when a generated one is taken.
 const NAME_ATTEMPTS: usize = 8;
@@ -89,10 +89,9 @@ impl Registry {
         set_meta(&mut object, "uid", self.uid());
         set_meta(&mut object, "creationTimestamp", self.config.clock.rfc3339());
         let owners = owners.unwrap_or_else(|| self.first_owner(subject, &object, options));
-        self.abreast.wait().await;
-        let review = Review::new(Operation::Create, subject, options.dry_run);
+        let review = subject.review(Operation::Create, options.dry_run);
         let identity = IDENTITY.map(|key| object["metadata"].get(key).cloned());
-        self.admit(&review, &mut object, None).await?;
+        self.admission.admit(&*self.reader, &review, &mut object, None).await?;
         for (key, value) in IDENTITY.into_iter().zip(identity) {
             match value {
                 Some(value) => set_meta(&mut object, key, value),
@@ -102,10 +101,9 @@ impl Registry {
         self.dropped.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
         Form::of(kind).validate(&subject.name, || kind.validate(&object))?;
-        self.abreast.wait().await;
-        self.check(&review, Some(&object), None).await?;
+        self.admission.check(&*self.reader, &review, Some(&object), None).await?;
         let mut warnings = kind.warnings(&object);
-        warnings.extend(self.advice(&review, &object, None).await?);
+        warnings.extend(self.admission.advice(&*self.reader, &review, &object, None).await?);
         let claim = self.allocate(subject, &mut object, None, options.dry_run).await?;
         let decided =
             Decided { stored: None, old: None, new: object, owners: &owners, is_dry: options.dry_run };

@@ -2,16 +2,20 @@
 
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
+use kube_api_storage::stored::Stored;
+use kube_api_storage::keys;
+use kube_api_kinds::notes;
+use kube_api_schema::error::{Error, Result, Target};
+use kube_api_schema::object;
+use kube_api_schema::object::meta;
+use kube_api_storage::request::{DeleteOptions, ListOptions};
+use kube_api_schema::status;
 
 use super::commit::Decided;
 use super::graceful::{Fate, decide, orphans_unasked};
 use super::update::ATTEMPTS;
-use super::{Registry, Stored, Subject, Written, keys};
-use crate::admission::{Operation, Review, notes};
-use crate::error::{Error, Result, Target};
-use crate::object::{self, meta};
-use crate::request::{DeleteOptions, ListOptions};
-use crate::status;
+use super::{Registry, Subject, Written};
+use crate::policy::admission::{Operation, Review};
 
 /// How many objects of a collection are deleted at the same time, so that they share the store's syncs.
 const AT_ONCE: usize = 32;
@@ -47,9 +51,9 @@ impl Registry {
         let live = stored.live(kind).map(|live| (live.object, live.owners));
         let (current, owners) = live.unwrap_or_else(|_| (unreadable(subject), String::new()));
         preconditions(subject, &current, options)?;
-        let review = Review::new(Operation::Delete, subject, options.dry_run);
+        let review = subject.review(Operation::Delete, options.dry_run);
         if !options.goes_unasked {
-            self.check(&review, None, Some(&current)).await?;
+            self.admission.check(&*self.reader, &review, None, Some(&current)).await?;
         }
         if orphans_unasked(kind, &current, options) {
             let plural = &kind.plural;

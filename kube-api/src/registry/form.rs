@@ -1,14 +1,14 @@
 //! What a body has to be: of the kind that its address says, and shaped as upstream's types are.
 
 use serde_json::Value;
+use kube_api_schema::budget;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::field::FieldError;
+use kube_api_kinds::kinds::{Kind, Strategy, Subresource};
+use kube_api_storage::request::WriteOptions;
+use kube_api_schema::schema::{CheckError, FieldValidation, SchemaRef};
 
 use super::Proposal;
-use crate::budget;
-use crate::error::{Error, Result};
-use crate::field::FieldError;
-use crate::kinds::{Kind, Strategy, Subresource};
-use crate::request::WriteOptions;
-use crate::schema::{CheckError, FieldValidation, SchemaRef};
 
 /// What a body holds: an object of a kind, or one of those that a subresource has of its own.
 #[derive(Debug)]

@@ -1,12 +1,12 @@
 //! The pure part of deleting: what becomes of an object.
 
 use serde_json::Value;
+use kube_api_clock::Clock;
+use kube_api_kinds::kinds::{Kind, Lifecycle};
+use kube_api_schema::object::{field_mut, is_deleting, meta, meta_list, set_meta};
+use kube_api_schema::pointer::Reach;
+use kube_api_storage::request::DeleteOptions;
 
-use crate::clock::Clock;
-use crate::kinds::{Kind, Lifecycle};
-use crate::object::{field_mut, is_deleting, meta, meta_list, set_meta};
-use crate::pointer::Reach;
-use crate::request::DeleteOptions;
 
 /// What becomes of an object that is to be deleted.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,10 +1,10 @@
 //! What an update may leave out.
 
 use serde_json::Value;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object::{clear_meta, given_version, is_deleting, meta, set_meta};
 
 use super::Subject;
-use crate::error::{Error, Result};
-use crate::object::{clear_meta, given_version, is_deleting, meta, set_meta};
 
 /// What the client need not repeat in an update.
 pub(super) fn inherit(subject: &Subject, object: &mut Value, current: &Value) -> Result<()> {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use kube_store::{LeaseRequest, LeaseResponse};
 use tokio::time::Instant;
+use kube_api_schema::error::{Error, Result};
 
 use super::Registry;
-use crate::error::{Error, Result};
 
 /// Events written within this time share a lease.
 const SHARED: Duration = Duration::from_secs(60);

@@ -5,15 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kube_store::{Revision, StoreExt};
 use serde_json::json;
+use kube_api_storage::keys;
+use kube_api_storage::body::Body;
+use kube_api_storage::cache;
+use kube_api_storage::cache::{Entry, Filter};
+use kube_api_schema::error::{Error, Result};
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::pieces::List;
+use kube_api_storage::request::{ListOptions, VersionMatch};
 
 use super::token::Continue;
-use super::{Registry, Subject, keys};
-use crate::body::Body;
-use crate::cache::{self, Entry, Filter};
-use crate::error::{Error, Result};
-use crate::kinds::Kind;
-use crate::pieces::List;
-use crate::request::{ListOptions, VersionMatch};
+use super::{Registry, Subject};
 
 /// How many keys are read from the store at a time when a page is filled through selectors.
 const SCAN: usize = 500;
@@ -27,47 +29,11 @@ pub(crate) struct Page {
     pub(crate) remaining: Option<usize>,
 }
 
-/// Refuses to select by fields that the kind does not offer.
-pub(crate) fn check_fields(kind: &Kind, options: &ListOptions) -> Result<()> {
-    let unknown = |name: &&str| kind.field_pointer(name).is_none();
-    match options.fields.requirements.iter().map(|requirement| requirement.field.as_str()).find(unknown) {
-        Some(name) if kind.fields.is_empty() && kind.strategy.open_api().is_none() => {
-            Err(Error::bad_request(format!(
-                "{name:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
-            )))
-        }
-        Some(name) => Err(Error::bad_request(format!("field label not supported: {name}"))),
-        None => Ok(()),
-    }
-}
-
 impl Registry {
-    pub(crate) fn filter(&self, subject: &Subject, options: &ListOptions) -> Result<Filter> {
-        let kind = &subject.kind;
-        check_fields(kind, options)?;
-        let cache = self.shown(kind)?;
-        let mut fields = options.fields.clone();
-        for requirement in &mut fields.requirements {
-            if let Some(field) = kind.fields.iter().find(|field| field.name == requirement.field) {
-                requirement.field = cache::index(field);
-            }
-        }
-        if !subject.name.is_empty() {
-            let name = crate::selector::FieldRequirement {
-                field: "metadata.name".to_owned(),
-                equal: true,
-                value: subject.name.clone(),
-            };
-            fields.requirements.push(name);
-        }
-        let prefix = keys::prefix(kind, &subject.namespace);
-        Ok(Filter { kind: Arc::clone(cache.kind()), prefix, labels: options.labels.clone(), fields })
-    }
-
     /// One page. The newest state and whatever the cache has come from the cache, a given revision, further pages and events from
     /// the store.
     pub(crate) async fn list(&self, subject: &Subject, options: &ListOptions) -> Result<Page> {
-        let filter = self.filter(subject, options)?;
+        let filter = self.filter(&subject.kind, &subject.namespace, &subject.name, options)?;
         let cache = self.shown(&subject.kind)?;
         if !options.continue_token.is_empty() {
             let mut token = Continue::decode(&options.continue_token, &filter.prefix)?;

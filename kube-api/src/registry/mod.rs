@@ -1,6 +1,6 @@
 //! The generic path of every kind over the store: there is one implementation of each verb, and a kind is a row.
 
-mod abreast;
+pub(crate) mod allocate;
 mod apply;
 mod assign;
 mod charge;
@@ -10,79 +10,73 @@ mod delete;
 mod form;
 mod graceful;
 mod inherit;
-pub(crate) mod keys;
-mod known;
 mod lease;
 mod list;
 mod near;
+mod objects;
 mod owners;
 mod patch;
 mod read;
 mod shape;
 mod stream;
+pub(crate) mod subresource;
 mod token;
 mod update;
 mod version;
 mod written;
 
 use std::collections::HashSet;
+use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use kube_store::Store;
+use kube_store::{Revision, Store};
 use parking_lot::Mutex;
 use serde_json::Value;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio::sync::watch;
+use tokio_util::sync::DropGuard;
+use kube_api_storage::user::User;
+use kube_api_storage::config::Config;
+use kube_api_kinds::crd;
+use kube_api_storage::encode::Frames;
+use kube_api_storage::encrypt::EncryptedStore;
+use kube_api_schema::error::{Result, Target};
+use kube_api_schema::gates::Dropped;
+use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_schema::object;
 
-use crate::admission::{Admission, Reviews};
-use crate::allocate::Pool;
-use crate::auth::User;
-use crate::cache::Cache;
-use crate::catalog::{Catalog, Served};
-use crate::config::Config;
-use crate::custom;
-use crate::encode::Frames;
-use crate::encrypt::EncryptedStore;
-use crate::error::{Error, Result, Target};
-use crate::gates::Dropped;
-use crate::kinds::{Kind, Kinds};
-use crate::object;
+use crate::policy::admission::{Admission, Chain, Operation, Review};
+use crate::registry::allocate::Pool;
+use crate::catalog::Reader;
 
 pub(crate) use apply::Configuration;
 pub(crate) use assign::Assignment;
 pub(crate) use form::Form;
-pub(crate) use list::{Page, check_fields};
+pub(crate) use list::Page;
+pub(crate) use objects::own_options;
 pub(crate) use patch::{PatchType, apply as apply_patch};
-pub(crate) use read::Stored;
 pub(crate) use shape::{Proposal, address};
 pub(crate) use written::Written;
 
-/// Objects by kind.
+/// How long a client waits at most until what it wrote is served.
+const CRD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The write side of a server; it dereferences to the read side.
 #[derive(Debug)]
 pub(crate) struct Registry {
-    pub(crate) store: Arc<dyn Store>,
-    /// The same, if it encrypts.
+    pub(crate) reader: Arc<Reader>,
+    /// The store, if it encrypts.
     pub(crate) encrypted: Option<Arc<EncryptedStore>>,
-    pub(crate) config: Config,
     pub(crate) pool: Pool,
-    pub(crate) admission: Vec<Arc<dyn Admission>>,
-    /// Whether writes are held to the quotas of their namespaces.
-    pub(crate) has_quotas: bool,
-    pub(crate) reviews: Reviews,
-    /// What is served, which may change at any time: a call looks once and goes on with what it saw.
-    pub(crate) served: Served,
-    pub(crate) abreast: abreast::Abreast,
+    pub(crate) admission: Chain,
     dropped: Dropped,
-    known: known::Known,
     turns: charge::Turns,
-    random: Mutex<fastrand::Rng>,
     event_lease: Mutex<Option<(i64, tokio::time::Instant)>>,
     pub(crate) frames: Arc<Frames>,
-    /// Ends what runs in the background.
-    pub(crate) stop: CancellationToken,
-    /// How far definitions of kinds have been followed.
-    pub(crate) defined: custom::Progress,
-    /// The definitions whose objects are being deleted, by uid.
+    /// Up to which revision CRDs are served, or refused.
+    pub(crate) defined: watch::Sender<Revision>,
+    /// The CRDs whose objects are being deleted, by uid.
     pub(crate) cleaning: Mutex<HashSet<String>>,
     _stop: DropGuard,
 }
@@ -103,6 +97,12 @@ impl Subject {
         Self { kind: Arc::clone(kind), namespace, name, subresource: String::new(), user }
     }
 
+    /// This write, as admission sees it.
+    pub(crate) fn review(&self, operation: Operation, dry_run: bool) -> Review<'_> {
+        let Self { kind, namespace, name, subresource, user } = self;
+        Review { operation, kind, namespace, name, subresource, user, dry_run }
+    }
+
     pub(crate) fn target(&self) -> Target {
         Target::new(self.kind.group.as_ref(), self.kind.plural.as_ref(), &self.name)
     }
@@ -116,66 +116,38 @@ impl Registry {
         config: Config,
         admission: Vec<Arc<dyn Admission>>,
     ) -> Self {
-        let stop = CancellationToken::new();
+        let reader = Arc::new(Reader::start(store, kinds, config));
         Self {
-            pool: Pool::new(&config),
-            dropped: Dropped::new(&config.feature_gates),
-            abreast: abreast::Abreast::new(),
-            known: known::Known::default(),
+            pool: Pool::new(&reader.config),
+            dropped: Dropped::new(&reader.config.feature_gates),
             turns: charge::Turns::default(),
-            random: Mutex::new(config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed)),
             event_lease: Mutex::default(),
             frames: Arc::default(),
-            defined: custom::Progress::default(),
+            defined: watch::Sender::default(),
             cleaning: Mutex::default(),
-            served: Served::new(kinds, Arc::clone(&store), config.clone(), stop.clone()),
-            _stop: stop.clone().drop_guard(),
-            stop,
-            store,
+            _stop: reader.stop.clone().drop_guard(),
+            reader,
             encrypted: None,
-            config,
-            admission,
-            has_quotas: true,
-            reviews: Reviews::default(),
+            admission: Chain::new(admission),
         }
     }
 
-    /// What is served now.
-    pub(crate) fn catalog(&self) -> Arc<Catalog> {
-        self.served.now()
+    /// Waits, for a while, until a CRD that was just written is served or refused. Other objects are of no concern.
+    pub(crate) async fn settled(&self, kind: &Kind, revision: Revision) {
+        if kind.group != crd::GROUP || kind.plural != crd::PLURAL {
+            return;
+        }
+        let mut seen = self.defined.subscribe();
+        // The client gets its answer in any case.
+        let _served = tokio::time::timeout(CRD_TIMEOUT, seen.wait_for(|settled| *settled >= revision)).await;
     }
+}
 
-    /// The watch cache that shows a kind's objects in its version.
-    pub(crate) fn shown(&self, kind: &Kind) -> Result<Cache> {
-        self.catalog().shown(kind)
-    }
+impl Deref for Registry {
+    type Target = Reader;
 
-    /// The watch cache that a kind's objects are in as they are stored.
-    pub(crate) fn cache(&self, kind: &Kind) -> Result<Cache> {
-        self.catalog().cache(kind).cloned().ok_or(Error::MethodNotAllowed)
-    }
-
-    /// The kind of this name that is served now.
-    pub(crate) fn kind(&self, group: &str, version: &str, plural: &str) -> Result<Arc<Kind>> {
-        self.catalog().kinds.find(group, version, plural).cloned().ok_or(Error::UnknownResource)
-    }
-
-    /// A version 4 UUID.
-    pub(crate) fn uid(&self) -> String {
-        let bytes = self.random.lock().u128(..).to_be_bytes();
-        uuid::Builder::from_random_bytes(bytes).into_uuid().to_string()
-    }
-
-    /// Five letters that form no words.
-    pub(crate) fn suffix(&self) -> String {
-        const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-        let mut random = self.random.lock();
-        (0..5).filter_map(|_| ALPHABET.get(random.usize(..ALPHABET.len())).map(|b| char::from(*b))).collect()
-    }
-
-    /// A random number below `bound`.
-    pub(crate) fn random_below(&self, bound: u64) -> u64 {
-        if bound == 0 { 0 } else { self.random.lock().u64(..bound) }
+    fn deref(&self) -> &Reader {
+        &self.reader
     }
 }
 

@@ -1,24 +1,12 @@
 //! Who owns the fields of what is written.
 
 use serde_json::Value;
+use kube_api_kinds::apply::{Changes, Compared, Live, Operation, Owners, Scope, Writer, created, updated};
+use kube_api_schema::error::Result;
+use kube_api_kinds::kinds::{Kind, Part};
+use kube_api_storage::request::WriteOptions;
 
-use super::{Registry, Stored, Subject};
-use crate::apply::{Changes, Compared, Live, Operation, Owners, Scope, Writer, created, updated};
-use crate::error::Result;
-use crate::kinds::{Kind, Part};
-use crate::request::WriteOptions;
-
-impl Stored {
-    /// The object in the version of `kind`, parted from who owns its fields.
-    pub(super) fn live(&self, kind: &Kind) -> Result<Live> {
-        if let Some(converted) = &self.converted {
-            return Live::read(converted, self.revision);
-        }
-        let mut live = Live::read(&self.bytes, self.revision)?;
-        kind.from_storage(&mut live.object);
-        Ok(live)
-    }
-}
+use super::{Registry, Subject};
 
 impl Registry {
     /// Who writes.

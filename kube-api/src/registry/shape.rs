@@ -3,16 +3,16 @@
 use bytes::Bytes;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use kube_api_kinds::apply::{Owners, take_given};
+use kube_api_schema::budget;
+use kube_api_schema::decode::{Decoded, MediaType, decode};
+use kube_api_schema::error::{Error, Result};
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::object::{meta, meta_mut, set_meta};
+use kube_api_storage::request::WriteOptions;
+use kube_api_schema::schema::{CheckError, Fault};
 
 use super::{Form, Registry, Subject};
-use crate::apply::{Owners, take_given};
-use crate::budget;
-use crate::decode::{Decoded, MediaType, decode};
-use crate::error::{Error, Result};
-use crate::kinds::Kind;
-use crate::object::{meta, meta_mut, set_meta};
-use crate::request::WriteOptions;
-use crate::schema::{CheckError, Fault};
 
 /// What an object is to become.
 #[derive(Debug, Clone)]

@@ -7,14 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::Stream;
 use tokio::time::Sleep;
+use kube_api_storage::cache::{Cache, Delivery, Filter, Start, Told, Watcher};
+use kube_api_storage::encode::Frames;
+use kube_api_schema::error::{Error, Result};
+use kube_api_kinds::kinds::Kind;
+use kube_api_storage::request::{ListOptions, VersionMatch};
 
 use super::{Registry, Subject};
-use crate::cache::{Cache, Delivery, Filter, Start, Told, Watcher};
-use crate::encode::Frames;
-use crate::error::{Error, Result};
-use crate::kinds::Kind;
-use crate::present::Presenter;
-use crate::request::{ListOptions, VersionMatch};
+use crate::server::present::Presenter;
 
 /// A watch in progress.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Registry {
         options: &ListOptions,
         presenter: Presenter,
     ) -> Result<impl Stream<Item = Bytes> + Send + 'static> {
-        let filter = self.filter(subject, options)?;
+        let filter = self.filter(&subject.kind, &subject.namespace, &subject.name, options)?;
         let cache = self.shown(&subject.kind)?;
         cache.wait_ready().await?;
         let initial = options.send_initial;

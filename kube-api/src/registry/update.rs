@@ -1,16 +1,19 @@
 //! Changing an object: one loop of read, change, check, compare and swap for updates, patches and every part of an object.
 
+
+use kube_api_storage::stored::Stored;
+use kube_api_kinds::apply::{Live, settled};
+use kube_api_schema::budget;
+use kube_api_schema::error::{Error, Result};
+use kube_api_kinds::kinds::Part;
+use kube_api_schema::object::{clear_meta, given_version, meta};
+use kube_api_storage::request::WriteOptions;
+
 use super::commit::Decided;
 use super::inherit::inherit;
 use super::shape::{Shaped, address};
-use super::{Form, Proposal, Registry, Stored, Subject, Written};
-use crate::admission::{Operation, Review};
-use crate::apply::{Live, settled};
-use crate::budget;
-use crate::error::{Error, Result};
-use crate::kinds::Part;
-use crate::object::{clear_meta, given_version, meta};
-use crate::request::WriteOptions;
+use super::{Form, Proposal, Registry, Subject, Written};
+use crate::policy::admission::{Operation, Review};
 
 /// How often a change is tried again when somebody else was faster. Each round that is lost is one that somebody has won, so this is about how
 /// many may write one object at the same time; the request's time limit usually comes first.
@@ -116,15 +119,13 @@ impl Registry {
             Some(decided) => settled(decided, owners, (&current, &object)),
             None => self.next_owners(subject, part, options, (owners, given), (&current, &object)).await,
         };
-        self.abreast.wait().await;
-        let review = Review::new(Operation::Update, subject, options.dry_run);
-        self.admit(&review, &mut object, Some(&current)).await?;
+        let review = subject.review(Operation::Update, options.dry_run);
+        self.admission.admit(&*self.reader, &review, &mut object, Some(&current)).await?;
         self.dropped.apply(&kind.schema, &mut object, Some(&current));
         part.prepare(kind, &mut object, &current);
         Form::of(kind).validate(&subject.name, || part.validate(kind, &object, &current))?;
-        self.abreast.wait().await;
-        self.check(&review, Some(&object), Some(&current)).await?;
-        warnings.extend(self.advice(&review, &object, Some(&current)).await?);
+        self.admission.check(&*self.reader, &review, Some(&object), Some(&current)).await?;
+        warnings.extend(self.admission.advice(&*self.reader, &review, &object, Some(&current)).await?);
         if part == Part::Whole {
             warnings.extend(kind.warnings(&object));
         }

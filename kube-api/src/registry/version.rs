@@ -6,30 +6,23 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kube_store::{KeyValue, Revision};
 use serde_json::Value;
+use kube_api_storage::stored::Stored;
+use kube_api_kinds::apply::{Changes, Compared, Scope};
+use kube_api_storage::cache::Entry;
+use kube_api_kinds::convert;
+use kube_api_schema::error::Result;
+use kube_api_kinds::kinds::{Kind, Part};
+use kube_api_schema::object;
 
-use super::{Registry, Stored, stored_bytes};
-use crate::apply::{Changes, Compared, Live, Scope};
-use crate::cache::Entry;
-use crate::convert;
-use crate::error::Result;
-use crate::kinds::{Kind, Part};
-use crate::object;
+use super::{Registry, stored_bytes};
 
 impl Registry {
-    /// What was read from the store, with the object in the version of `kind`.
-    pub(super) async fn converted(&self, kind: &Kind, stored: Stored) -> Result<Stored> {
-        let Some(converter) = kind.strategy.converter() else { return Ok(stored) };
-        let Live { object, owners, .. } = Live::read(&stored.bytes, stored.revision)?;
-        let object = convert::one(&*converter, object, &kind.api_version(), self).await?;
-        Ok(stored.with(object::encode_owned(&object, &owners)?))
-    }
-
     /// An object as it is stored, with the text of its `managedFields` if they are apart.
     pub(super) async fn stored_bytes(&self, kind: &Kind, object: &Value, owners: &str) -> Result<Bytes> {
         let Some(converter) = kind.strategy.converter().filter(|_| !kind.is_stored()) else {
             return stored_bytes(kind, object, owners);
         };
-        let stored = convert::one(&*converter, object.clone(), &kind.stored_version(), self).await?;
+        let stored = convert::one(&*converter, object.clone(), &kind.stored_version(), &*self.reader).await?;
         object::encode_owned(&stored, owners)
     }
 
@@ -52,7 +45,7 @@ impl Registry {
     ) -> Result<Vec<Option<Arc<Entry>>>> {
         if kind.strategy.converter().is_some() {
             let objects = kvs.iter().map(|kv| object::decode(&kv.value, kv.mod_revision));
-            let objects = convert::read(kind, objects.collect::<Result<_>>()?, self).await?;
+            let objects = convert::read(kind, objects.collect::<Result<_>>()?, &*self.reader).await?;
             for (kv, object) in kvs.iter_mut().zip(&objects) {
                 kv.value = object::encode(object)?;
             }
@@ -75,7 +68,7 @@ impl Registry {
             let changes = match self.kind(group, short, &kind.plural) {
                 Ok(other) => {
                     let both = vec![comparison.old.clone(), comparison.new.clone()];
-                    let both = convert::read(&other, both, self).await?;
+                    let both = convert::read(&other, both, &*self.reader).await?;
                     let pair = both.first().zip(both.last());
                     pair.map(|(old, new)| Scope::new(&other, part).changes(old, new)).unwrap_or_default()
                 }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use kube_store::Revision;
 use serde_json::Value;
+use kube_api_schema::object;
 
-use crate::object;
 
 /// See the module.
 #[derive(Debug)]

@@ -12,16 +12,16 @@ use http_body_util::BodyStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
+use kube_api_storage::user::InProcess;
+use kube_api_storage::body::Body;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::request::Verb;
 
 use super::call::{Call, Incoming, timed_out};
 use super::{ApiServer, Inner, answer};
-use crate::aggregate::{Api, Backend, identity_headers};
-use crate::auth::InProcess;
-use crate::body::Body;
-use crate::error::{Error, Result};
-use crate::flow::Seat;
-use crate::node::{NodeBody, NodeError, asks_for_upgrade, drop_identity, drop_token};
-use crate::request::Verb;
+use crate::catalog::aggregated::{Api, Backend, identity_headers};
+use crate::policy::flow::Seat;
+use crate::net::node::{NodeBody, NodeError, asks_for_upgrade, drop_identity, drop_token};
 
 impl ApiServer {
     /// Leaves one version of an API group to a service in this process, from when this returns: an aggregated API without another server.
@@ -87,7 +87,7 @@ impl Inner {
             return Ok(response.map(|body| body.until(self.closing.sessions())));
         }
         let has_end = http_body::Body::size_hint(response.body()).upper().is_some();
-        Ok(if has_end { response.map(|body| body.with_permit(permit).with_seat(seat)) } else { response })
+        Ok(if has_end { response.map(|body| body.with_permit(permit).holding(seat)) } else { response })
     }
 
     /// Answers with what the one says whom the API is left to.
@@ -155,8 +155,8 @@ fn handed_over(call: Call, body: Bytes) -> Request<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::User;
-    use crate::request::{Accept, Offer, RequestInfo};
+    use kube_api_storage::user::User;
+    use kube_api_storage::request::{Accept, Offer, RequestInfo};
 
     #[test]
     fn security_05_a_service_in_this_process_gets_no_token() {

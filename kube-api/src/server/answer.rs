@@ -8,10 +8,10 @@ use flate2::write::GzEncoder;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, VARY};
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::Value;
+use kube_api_storage::body::{Body, Pieces};
+use kube_api_schema::error::Error;
+use kube_api_schema::pieces::PIECE;
 
-use crate::body::{Body, Pieces};
-use crate::error::Error;
-use crate::pieces::PIECE;
 
 /// How many warnings an answer has at most.
 const MAX_WARNINGS: usize = 64;

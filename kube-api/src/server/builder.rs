@@ -9,34 +9,34 @@ use kube_store::Store;
 use tokio::sync::watch;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
+use kube_api_storage::body::Body;
+use kube_api_storage::config::Config;
+use kube_api_storage::encrypt::{EncryptedStore, Encryption};
+use kube_api_schema::error::Result;
+use kube_api_kinds::kinds::Kinds;
+use kube_api_pki::pki::Identity;
+use kube_api_storage::reload;
+use kube_api_storage::reload::{Reloads, Watched};
+use kube_api_storage::survey::Survey;
 
 use super::closing::Closing;
 use super::components::Here;
 use super::heavy::Heavy;
 use super::inflight::InFlight;
 use super::{ApiServer, Inner};
-use crate::admission::{Admission, AdmissionConfig, Lineup, PodSecurityConfig};
-use crate::advertise::EndpointReconciler;
-use crate::aggregate::{self, Api, InProcessService, Trust};
-use crate::audit::{AuditSink, Auditing, Policy};
-use crate::auth::{
-    self, Aggregator, Authentication, Authenticator, AuthorizationFile, AuthorizationMode, AuthorizationStep,
-    Authorizer, RequestHeaders,
-};
-use crate::body::Body;
-use crate::bootstrap::{self, Wanted, part};
-use crate::config::Config;
-use crate::custom;
-use crate::encrypt::{EncryptedStore, Encryption};
-use crate::error::Result;
-use crate::kinds::Kinds;
-use crate::metrics::{MeasuredStore, Metrics};
-use crate::node::NodeConnector;
-use crate::pki::Identity;
+use crate::policy::admission::{Admission, AdmissionConfig, Lineup, PodSecurityConfig};
+use crate::bootstrap::advertise::EndpointReconciler;
+use crate::extension::aggregate;
+use crate::catalog::aggregated::{Api, InProcessService};
+use crate::extension::aggregate::Trust;
+use crate::policy::audit::{AuditSink, Auditing, Policy};
+use crate::policy::auth;
+use crate::policy::auth::{Authentication, Authenticator, AuthorizationFile, AuthorizationMode, AuthorizationStep, Authorizer, RequestHeaders};
+use crate::bootstrap::{self, Aggregator, Wanted, part};
+use crate::server::metrics::{MeasuredStore, Metrics};
+use crate::net::node::NodeConnector;
 use crate::registry::Registry;
-use crate::reload::{self, Reloads, Watched};
-use crate::serve::FrontProxies;
-use crate::survey::Survey;
+use crate::net::serve::FrontProxies;
 
 /// Builds an [`ApiServer`].
 #[derive(Debug)]
@@ -121,7 +121,7 @@ impl Builder {
         self
     }
 
-    /// Who may do what. Default: [`SystemAuthorizer`](crate::auth::SystemAuthorizer).
+    /// Who may do what. Default: [`SystemAuthorizer`](crate::policy::auth::SystemAuthorizer).
     #[must_use]
     pub fn authorizer(mut self, authorizer: Arc<dyn Authorizer>) -> Self {
         self.authorizer = Some(authorizer);
@@ -202,7 +202,7 @@ impl Builder {
         self
     }
 
-    /// The same where it may change: [`ServeConfig::client_ca`](crate::serve::ServeConfig::client_ca) is what new connections go by.
+    /// The same where it may change: [`ServeConfig::client_ca`](crate::net::serve::ServeConfig::client_ca) is what new connections go by.
     #[must_use]
     pub fn client_authorities(mut self, authorities: watch::Receiver<Arc<str>>) -> Self {
         self.trust.client_cas = Some(authorities);
@@ -210,7 +210,7 @@ impl Builder {
     }
 
     /// Which of the headers of front proxies count, and of which proxies. They reach this server by
-    /// [`ServeConfig::front_proxies`](crate::serve::ServeConfig::front_proxies); aggregated servers are told to believe the same ones, and so
+    /// [`ServeConfig::front_proxies`](crate::net::serve::ServeConfig::front_proxies); aggregated servers are told to believe the same ones, and so
     /// [`Builder::proxy_client`] should be of that authority. Default: no front proxies.
     #[must_use]
     pub fn front_proxies(mut self, proxies: &FrontProxies, headers: RequestHeaders) -> Self {
@@ -312,12 +312,12 @@ impl Builder {
         let wanted = Wanted { has_roles, has_flow: self.has_flow, endpoints: self.endpoints };
         let (advertiser, flow) = part("objects", bootstrap::run(&registry, wanted)).await?;
         let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;
-        let authorizer = auth::start(&mut registry, &self.steps, self.authorizer, self.steps_file);
+        let authorizer = auth::start(&mut registry.admission, &registry.reader, &self.steps, self.authorizer, self.steps_file);
         let authorizer = part("authorization", authorizer).await?;
-        part("admission", self.admission.complete(&mut registry, &authorizer)).await?;
+        part("admission", self.admission.complete(&mut registry.admission, &registry.reader, &authorizer)).await?;
         let aggregator = has_roles.then(|| Aggregator::new(&registry));
         let registry = Arc::new(registry);
-        part("definitions", custom::start(&registry)).await?;
+        part("definitions", crate::extension::crd::start(&registry)).await?;
         for (group, version, service) in self.apis {
             registry.served.answer(Api::in_process(group, version, service).await);
         }
@@ -347,7 +347,7 @@ impl Builder {
             here: self.here,
         });
         if let Some(flow) = &inner.flow {
-            tokio::spawn(flow.keeper().run(Arc::downgrade(&inner)));
+            tokio::spawn(bootstrap::flow::Keeper::new(flow).run(Arc::downgrade(&inner)));
         }
         if let Some(aggregator) = aggregator {
             tokio::spawn(aggregator.run(Arc::downgrade(&inner)));

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use http::Response;
 use tokio_util::sync::CancellationToken;
+use kube_api_storage::body::Body;
 
 use super::ApiServer;
-use crate::body::Body;
 
 /// How far the end is.
 #[derive(Debug, Default)]

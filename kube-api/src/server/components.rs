@@ -6,15 +6,16 @@ use std::sync::Arc;
 use http::{Response, StatusCode};
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use kube_api_storage::body::Body;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object::text;
+use kube_api_schema::pointer::Reach;
+use kube_api_storage::request::{ListOptions, Verb};
 
 use super::call::Call;
 use super::{Inner, answer};
-use crate::body::Body;
-use crate::error::{Error, Result};
-use crate::object::text;
-use crate::pointer::Reach;
-use crate::registry::{Subject, check_fields};
-use crate::request::{ListOptions, Verb};
+use crate::registry::Subject;
+use crate::catalog::check_fields;
 
 const WARNING: &str = "v1 ComponentStatus is deprecated in v1.19+";
 

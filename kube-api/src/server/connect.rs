@@ -1,11 +1,11 @@
 //! Sessions with what runs in the cluster are admitted as writes are.
 
 use serde_json::{Map, Value};
+use kube_api_schema::error::Result;
 
 use super::Inner;
 use super::call::Call;
-use crate::admission::{Operation, Review};
-use crate::error::Result;
+use crate::policy::admission::{Operation, Review};
 use crate::registry::Subject;
 
 impl Inner {
@@ -31,8 +31,8 @@ impl Inner {
         if !command.is_empty() {
             options.insert("command".to_owned(), command.into());
         }
-        let review = Review::new(Operation::Create, &subject, false);
-        self.registry.connect(&review, &Value::Object(options)).await
+        let review = subject.review(Operation::Create, false);
+        self.registry.admission.connect(&*self.registry.reader, &review, &Value::Object(options)).await
     }
 }
 

@@ -2,17 +2,19 @@
 
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::{Value, json};
+use kube_api_storage::body::Body;
+use kube_api_storage::encode::Format;
+use kube_api_schema::error::{Error, Result};
+use kube_api_kinds::kinds::GroupVersion;
+use kube_api_storage::request::{Accept, Offer, accepts_gzip, preferred};
+use kube_api_storage::encode;
+use kube_api_schema::level;
 
 use super::call::Call;
 use super::{Inner, answer};
-use crate::body::Body;
 use crate::catalog::Catalog;
-use crate::encode::Format;
-use crate::error::{Error, Result};
-use crate::kinds::GroupVersion;
-use crate::openapi::Document;
-use crate::request::{Accept, Offer, accepts_gzip, preferred};
-use crate::{discovery, encode, level};
+use crate::catalog::openapi::Document;
+use crate::catalog::discovery;
 
 /// Aggregated discovery, and what says so in a type of any format.
 const AGGREGATED: [(Format, &str); 4] = [

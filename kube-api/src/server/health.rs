@@ -1,10 +1,10 @@
 //! `/healthz`, `/livez` and `/readyz`.
 
 use http::{HeaderValue, Response, StatusCode};
+use kube_api_storage::body::Body;
 
 use super::call::Call;
 use super::{Inner, answer};
-use crate::body::Body;
 
 /// What a stock server does after its start, under its names. Here all of it is done before the first request is answered.
 const STARTED: &[&str] = &[

@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::keys;
+use kube_api_storage::request::Verb;
 
 use super::call::{Call, timed_out};
-use crate::error::{Error, Result};
-use crate::registry::{Registry, keys};
-use crate::request::Verb;
+use crate::registry::Registry;
 
 /// From this size on, in bytes, an object is heavy: to decode, change, check and encode it takes milliseconds, and for some patches much
 /// longer.
-pub(crate) const FROM: usize = 128 * 1024;
+pub(crate) const FROM: usize = kube_api_storage::body::HEAVY;
 
 /// Whether a request may keep a thread for long: its body is large, it changes a large object, or it asks for a document that is made from
 /// every kind's schema.

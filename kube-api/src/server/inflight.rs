@@ -8,11 +8,11 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use kube_api_storage::user::User;
+use kube_api_storage::config::Config;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::request::{RequestInfo, Verb};
 
-use crate::auth::User;
-use crate::config::Config;
-use crate::error::{Error, Result};
-use crate::request::{RequestInfo, Verb};
 
 /// Parts of objects that are streams.
 const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];

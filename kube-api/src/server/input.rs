@@ -1,15 +1,17 @@
 //! What the body of a request says.
 
 use bytes::Bytes;
+use kube_api_kinds::notes;
+use kube_api_schema::decode;
+use kube_api_schema::decode::{Decoded, MediaType};
+use kube_api_schema::error::{Error, Result};
+use kube_api_kinds::kinds::Kind;
+use kube_api_storage::request::{DeleteOptions, Offer};
+use kube_api_schema::schema;
+use kube_api_schema::schema::FieldValidation;
 
 use super::call::Call;
-use crate::admission::notes;
-use crate::decode::{self, Decoded, MediaType};
-use crate::error::{Error, Result};
-use crate::kinds::Kind;
 use crate::registry::{PatchType, Proposal};
-use crate::request::{DeleteOptions, Offer};
-use crate::schema::{self, FieldValidation};
 
 /// The kind of a patch, if objects of this kind take it.
 pub(super) fn patch_type(call: &Call, kind: &Kind) -> Result<PatchType> {

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use kube_api_kinds::kinds::{Kind, Kinds};
+
 use super::ApiServer;
-use crate::kinds::{Kind, Kinds};
 
 impl ApiServer {
     /// The kinds that are served now.

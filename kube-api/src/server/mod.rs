@@ -6,15 +6,20 @@ mod builder;
 mod call;
 mod closing;
 mod components;
+#[cfg(test)]
+mod cost;
 mod connect;
 mod document;
+mod egress;
 mod health;
 mod heavy;
 mod inflight;
 mod input;
 mod kinds;
+mod metrics;
 mod node;
 mod pipe;
+pub(crate) mod present;
 mod read;
 mod resource;
 mod review;
@@ -31,23 +36,23 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use tower::Service;
+use kube_api_storage::user::{InProcess, User};
+use kube_api_storage::body::Body;
 
 pub use builder::Builder;
-pub(crate) use heavy::FROM as HEAVY;
 
-use crate::advertise::Advertiser;
-use crate::audit::Auditing;
-use crate::auth::{Authenticator, Authorizer, InProcess, User};
-use crate::body::Body;
-use crate::flow::Flow;
-use crate::metrics::Metrics;
-use crate::node::NodeConnector;
+use crate::bootstrap::advertise::Advertiser;
+use crate::policy::audit::Auditing;
+use crate::policy::auth::{Authenticator, Authorizer};
+use crate::policy::flow::Flow;
+use crate::server::metrics::Metrics;
+use crate::net::node::NodeConnector;
 use crate::registry::Registry;
 
 /// A Kubernetes API server: a [`tower::Service`] over HTTP requests. Cheap to clone; what it runs in the background ends
 /// with the last clone.
 ///
-/// Who asks is found out from the request: a [`crate::serve::ClientCertificate`] among its extensions or a bearer token.
+/// Who asks is found out from the request: a [`crate::net::serve::ClientCertificate`] among its extensions or a bearer token.
 /// [`ApiServer::as_user`] is for callers in the same process.
 #[derive(Debug, Clone)]
 pub struct ApiServer(Arc<Inner>);

@@ -11,16 +11,16 @@ use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, BodyStream, Limited};
 use serde_json::Value;
+use kube_api_storage::body::Body;
+use kube_api_schema::error::{Error, Result, Target};
+use kube_api_schema::object::text;
+use kube_api_schema::pointer::Reach;
+use kube_api_storage::request::{Query, RequestInfo, Verb};
 
 use super::call::{Call, Incoming};
 use super::{Inner, answer};
-use crate::admission::AuditAnnotations;
-use crate::body::Body;
-use crate::error::{Error, Result, Target};
-use crate::node::{NodeAddress, NodeBody, NodeError, asks_for_upgrade, forward};
-use crate::object::text;
-use crate::pointer::Reach;
-use crate::request::{Query, RequestInfo, Verb};
+use crate::policy::admission::AuditAnnotations;
+use crate::net::node::{NodeAddress, NodeBody, NodeError, asks_for_upgrade, forward};
 
 use super::socket::{self, Socket};
 use path::agent_path;
@@ -168,8 +168,10 @@ mod tests {
     use tower::ServiceExt;
 
     use super::*;
-    use crate::admission::{Admission, Lookup, Review, notes};
-    use crate::auth::User;
+    use crate::policy::admission::{Admission, Review};
+    use kube_api_kinds::lookup::Lookup;
+    use kube_api_kinds::notes;
+    use kube_api_storage::user::User;
     use crate::server::ApiServer;
 
     #[derive(Debug)]

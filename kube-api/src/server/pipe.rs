@@ -7,11 +7,11 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{client, server};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use kube_api_storage::body::Body;
+use kube_api_schema::error::Error;
 
 use super::call::Incoming;
 use super::{AsUser, ResponseFuture, answer, boxed};
-use crate::body::Body;
-use crate::error::Error;
 
 /// Bytes on their way, in each direction.
 const ROOM: usize = 64 * 1024;

@@ -2,17 +2,18 @@
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use kube_api_storage::body::Body;
+use kube_api_schema::error::{Error, Result};
+use kube_api_kinds::kinds::{Kind, Part};
+use kube_api_schema::object::meta;
+use kube_api_storage::request::{ListOptions, RequestInfo, Verb};
 
 use super::call::Call;
 use super::input::{delete_options, parse};
 use super::{Inner, answer, write};
-use crate::body::Body;
-use crate::error::{Error, Result};
-use crate::kinds::{Kind, Part};
-use crate::object::meta;
 use crate::registry::{PatchType, Subject};
-use crate::request::{ListOptions, RequestInfo, Verb};
-use crate::subresource::{self, Input};
+use crate::registry::subresource;
+use crate::registry::subresource::Input;
 
 /// Refuses an address that a kind does not have, or a verb that makes no sense there. Across all namespaces one can only read.
 fn check_place(info: &RequestInfo, kind: &Kind) -> Result<()> {
@@ -92,7 +93,7 @@ impl Inner {
             Verb::Create => Box::pin(self.created(call, subject, &body)).await,
             Verb::Update => Box::pin(self.replaced(call, subject, part, &body)).await,
             Verb::Patch => Box::pin(self.patched(call, subject, part, body)).await,
-            Verb::Http(_) => Err(Error::MethodNotAllowed),
+            _ => Err(Error::MethodNotAllowed),
         }?;
         self.registry.settled(&subject.kind, written.revision).await;
         let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };

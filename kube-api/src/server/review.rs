@@ -5,20 +5,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use serde_json::{Map, Value, json};
+use kube_api_storage::user::User;
+use kube_api_storage::body::Body;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::field::FieldError;
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::object::text;
+use kube_api_schema::pointer::Reach;
+use kube_api_storage::request::{Verb, WriteOptions};
+use kube_api_schema::selector::{FieldRequirement, FieldSelector};
 
 use super::call::Call;
 use super::input::parse;
 use super::{Inner, answer};
-use crate::auth::{Question, User, Verdict};
-use crate::body::Body;
-use crate::error::{Error, Result};
-use crate::field::FieldError;
-use crate::kinds::Kind;
-use crate::object::text;
-use crate::pointer::Reach;
+use crate::policy::auth::{Question, Verdict};
 use crate::registry::Form;
-use crate::request::{Verb, WriteOptions};
-use crate::selector::{FieldRequirement, FieldSelector};
 
 impl Inner {
     pub(super) async fn review(&self, call: &Call, kind: &Arc<Kind>, body: Bytes) -> Result<Response<Body>> {
@@ -53,7 +54,7 @@ impl Inner {
         if token.is_empty() {
             return Err(Error::bad_request("token is required for TokenReview in authentication"));
         }
-        Ok(match self.authenticator.token(token, &audiences, &self.registry).await? {
+        Ok(match self.authenticator.token(token, &audiences, &*self.registry).await? {
             Ok(accepted) => {
                 let (user, audiences) = (user_info(&accepted.owner.user), accepted.owner.audiences);
                 json!({"authenticated": true, "user": user, "audiences": audiences})

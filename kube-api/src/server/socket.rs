@@ -16,10 +16,10 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
+use kube_api_storage::body::Body;
+use kube_api_schema::error::{Error, Result};
 
-use crate::body::Body;
-use crate::error::{Error, Result};
-use crate::node::relay::linger;
+use crate::net::node::relay::linger;
 
 /// Subprotocols, and how each makes a message of a piece. The first is also that of a client who names none.
 type Protocols = &'static [(&'static str, fn(Bytes) -> Message)];

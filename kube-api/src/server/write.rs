@@ -1,19 +1,19 @@
 //! What is special about requests that write: who owns the fields, and that whoever creates by them may create.
 
 use bytes::Bytes;
+use kube_api_kinds::notes;
+use kube_api_schema::decode::Decoded;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::field::FieldError;
+use kube_api_kinds::kinds::Part;
+use kube_api_schema::object::{given_version, is_deleting};
+use kube_api_storage::request::{Verb, WriteOptions};
 
 use super::Inner;
 use super::call::Call;
 use super::input::{parse, patch_type, replacement};
-use crate::admission::notes;
-use crate::auth::{Attributes, Question};
-use crate::decode::Decoded;
-use crate::error::{Error, Result};
-use crate::field::FieldError;
-use crate::kinds::Part;
-use crate::object::{given_version, is_deleting};
+use crate::policy::auth::{Attributes, Question};
 use crate::registry::{PatchType, Subject, Written};
-use crate::request::{Verb, WriteOptions};
 
 /// How often an object is looked for again that somebody else creates or deletes meanwhile.
 const ATTEMPTS: usize = 5;

@@ -1,18 +1,22 @@
 //! A shared, indexed cache of one kind, fed by a watch and by the answers to our own writes.
 
+mod cache;
 mod feed;
 mod follow;
 mod index;
 mod listing;
+mod object;
 mod state;
 
-use crate::{Key, Unreadable};
+use crate::{Head, Key, ReadError, Source, Unreadable};
+use cache::{Cache, Progress};
 use kube::Resource;
-use parking_lot::RwLock;
-use state::{State, name};
+use object::{Object, typed, typed_ref};
+use serde_json::value::RawValue;
+use state::name;
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 pub use state::revision_of;
 
@@ -43,8 +47,6 @@ impl<K> Change<K> {
 
 /// Maps an object to the words it is found under.
 pub type IndexFn<K> = fn(&K) -> Vec<String>;
-type Handler<K> = Box<dyn Fn(&Change<K>) + Send + Sync>;
-type OddHandler = Box<dyn Fn(&Unreadable, bool) + Send + Sync>;
 
 /// A shared cache of every object of one kind. Cheap to clone; each object is decoded once and shared.
 ///
@@ -57,132 +59,156 @@ type OddHandler = Box<dyn Fn(&Unreadable, bool) + Send + Sync>;
 /// is deleted; its old resource version keeps anybody from writing it back. One that never made sense is absent, so that who takes the
 /// absence of an object for its end has to ask [`Informer::unreadable`] too.
 pub struct Informer<K> {
-    shared: Arc<Shared<K>>,
-}
-
-struct Shared<K> {
-    state: RwLock<State<K>>,
-    handlers: RwLock<Vec<Handler<K>>>,
-    odd_handlers: RwLock<Vec<OddHandler>>,
-    progress: watch::Sender<Progress>,
-}
-
-/// How far the first list is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
-    Waiting,
-    /// The server does not have the kind.
-    Absent,
-    Synced,
+    cache: Arc<Cache>,
+    kind: PhantomData<K>,
 }
 
 impl<K> Clone for Informer<K> {
     fn clone(&self) -> Self {
-        Self { shared: self.shared.clone() }
+        Self { cache: self.cache.clone(), kind: PhantomData }
     }
 }
 
 impl<K> fmt::Debug for Informer<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Informer")
-            .field("objects", &self.shared.state.read().all().len())
+            .field("objects", &self.cache.state.read().all().len())
             .finish_non_exhaustive()
     }
 }
 
 impl<K: Cached> Default for Informer<K> {
     fn default() -> Self {
-        let shared = Shared {
-            state: RwLock::new(State::default()),
-            handlers: RwLock::default(),
-            odd_handlers: RwLock::default(),
-            progress: watch::channel(Progress::Waiting).0,
-        };
-        Self { shared: Arc::new(shared) }
+        Self { cache: Cache::new(), kind: PhantomData }
     }
 }
 
 impl<K: Cached> Informer<K> {
     /// The object of that key.
     pub fn get(&self, key: &Key) -> Option<Arc<K>> {
-        self.shared.state.read().get(&name(&key.namespace, &key.name))
+        self.cache.state.read().get(&name(&key.namespace, &key.name)).and_then(typed)
     }
 
     /// Every object, ordered by namespace and name.
     pub fn list(&self) -> Vec<Arc<K>> {
-        self.shared.state.read().all().collect()
+        Self::all(self.cache.list())
     }
 
     /// Every object of a namespace, ordered by name.
     pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<K>> {
-        self.shared.state.read().within(namespace).collect()
+        Self::all(self.cache.within(namespace))
     }
 
     /// Whether a namespace has no object.
     pub fn is_empty_in(&self, namespace: &str) -> bool {
-        self.shared.state.read().within(namespace).next().is_none()
+        self.cache.state.read().within(namespace).next().is_none()
     }
 
     /// Every object under a word of an index added by [`Informer::index`], ordered by key.
     pub fn by_index(&self, index: &str, word: &str) -> Vec<Arc<K>> {
-        self.shared.state.read().indexed(index, word)
+        Self::all(self.cache.state.read().indexed(index, word))
     }
 
     /// The objects that exist and whose newest version could not be read, ordered by key.
     pub fn unreadable(&self) -> Vec<Arc<Unreadable>> {
-        self.shared.state.read().unreadable.values().cloned().collect()
+        self.cache.state.read().unreadable.values().cloned().collect()
     }
 
     /// Adds an index, once per name.
     pub fn index(&self, name: &'static str, words: IndexFn<K>) {
-        self.shared.state.write().index(name, words);
+        let words = move |object: &dyn Object| typed_ref(object).map(words).unwrap_or_default();
+        self.cache.state.write().index(name, Box::new(words));
     }
 
     /// Calls `handler` for every change from now on. It must be quick: it runs on the watch.
     pub fn on_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
-        self.shared.handlers.write().push(Box::new(handler));
+        let version = |object: &Option<Arc<dyn Object>>| object.clone().and_then(typed);
+        self.cache.handlers.write().push(Box::new(move |change| handler(&Change { old: version(&change.old), new: version(&change.new) })));
     }
 
     /// Calls `handler` for every object whose newest version cannot be read, and once more, with `true`, when it is gone. It may hear of one
     /// that has not changed. It must be quick: it runs on the watch.
     pub fn on_unreadable(&self, handler: impl Fn(&Unreadable, bool) + Send + Sync + 'static) {
-        self.shared.odd_handlers.write().push(Box::new(handler));
+        self.cache.odd_handlers.write().push(Box::new(handler));
     }
 
     /// Whether the first full list has arrived.
     pub fn is_synced(&self) -> bool {
-        *self.shared.progress.borrow() == Progress::Synced
+        self.cache.is_synced()
     }
 
     /// Waits for the first full list.
     pub async fn synced(&self) {
-        let _ = self.shared.progress.subscribe().wait_for(|progress| *progress == Progress::Synced).await;
+        self.cache.until(|progress| *progress == Progress::Synced).await;
     }
 
     /// Whether there has been no list yet because the server does not have the kind.
     pub fn is_absent(&self) -> bool {
-        *self.shared.progress.borrow() == Progress::Absent
+        *self.cache.progress.borrow() == Progress::Absent
     }
 
     /// Waits for the first full list, or until it is known that the server does not have the kind.
     pub async fn settled(&self) {
-        let _ = self.shared.progress.subscribe().wait_for(|progress| *progress != Progress::Waiting).await;
+        self.cache.until(|progress| *progress != Progress::Waiting).await;
     }
 
     /// Calls every handler with every object, as if each had just changed.
     pub fn resync(&self) {
-        let same = |object: Arc<K>| Change { old: Some(object.clone()), new: Some(object) };
-        let changes: Vec<Change<K>> = self.list().into_iter().map(same).collect();
-        self.publish(&changes);
+        self.cache.resync();
     }
 
-    fn publish(&self, changes: &[Change<K>]) {
-        let handlers = self.shared.handlers.read();
-        changes.iter().for_each(|change| handlers.iter().for_each(|handler| handler(change)));
-    }
-
-    fn publish_odd(&self, objects: &[Arc<Unreadable>], are_gone: bool) {
-        let handlers = self.shared.odd_handlers.read();
-        objects.iter().for_each(|object| handlers.iter().for_each(|handler| handler(object, are_gone)));
+    fn all(objects: Vec<Arc<dyn Object>>) -> Vec<Arc<K>> {
+        objects.into_iter().filter_map(typed).collect()
     }
 }
+
+/// Feeding the cache.
+impl<K: Cached> Informer<K> {
+    /// Keeps the cache equal to what a source tells. It has no end; drop it to stop.
+    pub async fn follow(&self, source: Source, read: fn(&RawValue) -> Result<K, ReadError>) {
+self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(serde_json::from_str(text)?)?)))).await;
+}
+
+    /// The same for a reader that finds out itself whether a text is JSON, which saves a pass over it.
+    pub async fn follow_text(&self, source: Source, read: fn(&str) -> Result<K, ReadError>) {
+self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(text)?)))).await;
+}
+
+    /// Takes a full list as of a revision: everything not in it is gone.
+    pub fn replace(&self, items: Vec<K>, revision: u64) {
+self.cache.take_list(items.into_iter().map(|item| Arc::new(item) as _).collect(), &[], revision);
+}
+
+    /// Takes an added or modified object from the watch.
+    pub fn apply(&self, object: K) {
+self.cache.apply(Arc::new(object));
+}
+
+    /// Takes a deletion from the watch.
+    pub fn remove(&self, object: &K) {
+self.cache.remove(object.meta());
+}
+
+    /// Takes note that the watch has passed a revision.
+    pub fn progress(&self, revision: u64) {
+self.cache.progress(revision);
+}
+
+    /// Takes the server's answer to a create, update or patch of ours.
+    pub fn absorb(&self, object: K) {
+self.cache.absorb(Arc::new(object));
+}
+
+    /// The same for an answer that is read only if the watch has not brought it. One that makes no sense is left to the watch.
+    pub fn absorb_text(&self, text: &str, read: fn(&str) -> Result<K, ReadError>) {
+let is_news = state::revision(Some(&Head::of(text).version)) > self.cache.state.read().revision;
+if is_news && let Ok(object) = read(text) { self.absorb(object); }
+}
+
+    /// Takes the server's confirmation that an object is gone.
+    pub fn absorb_deleted(&self, key: &Key, uid: &str) {
+self.cache.absorb_deleted(key, uid);
+}
+
+}
+

@@ -68,7 +68,6 @@
 pub mod events;
 pub mod leader;
 
-mod clock;
 mod complaints;
 mod event;
 mod follower;
@@ -83,7 +82,7 @@ mod tests;
 mod text;
 mod wire;
 
-pub use clock::Clock;
+pub use kube_api_clock::Clock;
 pub use event::{Event, ReadError, Versioned, decode, decode_metadata};
 pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;

@@ -15,6 +15,7 @@
 
 mod action;
 mod anything;
+mod erased;
 mod executor;
 mod informers;
 mod lean;
@@ -44,3 +45,6 @@ pub use reconcile::{Reconcile, Wiring};
 pub use recorder::Recorder;
 pub use refill::Keys;
 pub use worker::Worker;
+
+pub(crate) use erased::{Controller, Erased};
+pub(crate) use worker::Driver;

@@ -61,6 +61,9 @@ pub struct Wiring {
     walks: Mutex<Vec<Walk>>,
 }
 
+/// The keys that a change enqueues, and after which delay.
+type KeysOf<K> = Arc<dyn Fn(&Change<K>) -> (Duration, Vec<Key>) + Send + Sync>;
+
 impl fmt::Debug for Wiring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Wiring").field("queue", &self.queue).finish_non_exhaustive()
@@ -96,13 +99,19 @@ impl Wiring {
         &self,
         keys: impl Fn(&Change<K>) -> (Duration, Vec<Key>) + Send + Sync + 'static,
     ) -> Informer<K> {
-        let (informer, queue, keys) = (self.informers.get::<K>(), self.queue.clone(), Arc::new(keys));
+        self.follow(Arc::new(keys))
+    }
+
+    /// Takes a trait object, so that it is compiled once a kind and not once a caller.
+    fn follow<K: Kind>(&self, keys: KeysOf<K>) -> Informer<K> {
+        let (informer, queue) = (self.informers.get::<K>(), self.queue.clone());
         let (objects, of) = (informer.clone(), keys.clone());
         self.found(move || {
             let of = of.clone();
             // As after a restart, when every object is new.
             let keys = move |object| of(&Change { old: None, new: Some(object) }).1;
-            Box::new(objects.list().into_iter().flat_map(keys))
+            let batches: Box<dyn Iterator<Item = Vec<Key>> + Send> = Box::new(objects.list().into_iter().map(keys));
+            Box::new(batches.flatten())
         });
         informer.on_change(move |change| match keys(change) {
             (Duration::ZERO, keys) => keys.into_iter().for_each(|key| queue.add(key)),

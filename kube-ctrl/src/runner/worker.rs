@@ -1,10 +1,12 @@
 //! The loop that takes keys from a controller's queue.
 
+use super::erased::{Controller, Erased};
 use super::{Executor, Key, Look, Queue, Reconcile, Steps};
 use crate::metrics::{Measured, Tally};
 use crate::{Clock, Error, Metrics, Result};
 use std::fmt;
 use std::future::{Future, poll_fn};
+use std::marker::PhantomData;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,38 +27,48 @@ const PATIENCE: Duration = Duration::from_secs(120);
 ///
 /// Several tasks may run the same worker: a key is with one of them at a time.
 pub struct Worker<R> {
-    controller: Arc<R>,
-    queue: Arc<Queue>,
-    executor: Executor,
-    clock: Clock,
-    metrics: Metrics,
+    driver: Arc<Driver>,
+    controller: PhantomData<R>,
 }
 
 impl<R> fmt::Debug for Worker<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Worker").field("queue", &self.queue).finish_non_exhaustive()
-    }
-}
-
-impl<R: Reconcile> Measured for Worker<R> {
-    fn measure(&self) -> Vec<Tally> {
-        self.controller.measure()
+        f.debug_struct("Worker").field("queue", &self.driver.queue).finish_non_exhaustive()
     }
 }
 
 impl<R: Reconcile> Worker<R> {
     /// A worker for a controller that has been wired to the queue.
     pub fn new(controller: Arc<R>, queue: Arc<Queue>, executor: Executor, clock: Clock) -> Self {
-        Self { controller, queue, executor, clock, metrics: Metrics::default() }
-    }
-
-    /// Lets the controller count.
-    pub(crate) fn counting(self, metrics: Metrics) -> Self {
-        Self { metrics, ..self }
+        let controller = Arc::new(Erased(controller));
+        let driver = Driver { controller, queue, executor, clock, metrics: Metrics::default() };
+        Self { driver: Arc::new(driver), controller: PhantomData }
     }
 
     /// Works on keys until the queue closes, or until `shutdown` in the middle of one.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
+        self.driver.clone().run(shutdown).await;
+    }
+}
+
+/// A [`Worker`] without the controller's type.
+pub(crate) struct Driver {
+    pub(crate) controller: Arc<dyn Controller>,
+    pub(crate) queue: Arc<Queue>,
+    pub(crate) executor: Executor,
+    pub(crate) clock: Clock,
+    pub(crate) metrics: Metrics,
+}
+
+impl Measured for Driver {
+    fn measure(&self) -> Vec<Tally> {
+        self.controller.measure()
+    }
+}
+
+impl Driver {
+    /// Works on keys until the queue closes, or until `shutdown` in the middle of one.
+    pub(crate) async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         while let Some(key) = self.queue.next().await {
             let (began, mut busy) = (Instant::now(), Duration::ZERO);
             let worked = tokio::select! {
@@ -76,17 +88,17 @@ impl<R: Reconcile> Worker<R> {
     async fn reconcile(&self, key: &Key, busy: &mut Duration) -> Result<Option<Duration>> {
         let (began, step) = (Instant::now(), self.clock.step());
         let Some(view) = timed(self.controller.observe(key), busy).await? else { return Ok(None) };
-        let plan = timed(async { self.controller.plan(&view, self.clock.now()) }, busy).await;
+        let plan = timed(async { view.plan(self.clock.now()) }, busy).await;
         if self.clock.has_stepped_since(step) {
             // The view's times and the plan's are of two different clocks.
             return Ok(Some(Duration::ZERO));
         }
         let steps = Steps::of(&plan.actions);
         let outcome = self.executor.run(plan.actions).await;
-        let report = timed(async { self.controller.report(&view, &outcome, self.clock.now()) }, busy).await;
+        let report = timed(async { view.report(&outcome, self.clock.now()) }, busy).await;
         let look =
             Look { steps, outcome: &outcome, report: &report, took: began.elapsed(), now: self.clock.now() };
-        let tallies = self.controller.count(&view, &look);
+        let tallies = view.count(&look);
         let told = self.executor.run(report.actions).await;
         if told.is_ok() {
             tallies.into_iter().for_each(|tally| self.metrics.add(tally));

@@ -10,13 +10,11 @@
 //! `plan` says what each should have, and `tree` writes it by either driver.
 
 mod keeper;
-mod limits;
 mod plan;
 #[cfg(feature = "logind")]
 mod systemd;
 mod tree;
 
 pub(crate) use keeper::keep;
-pub(crate) use limits::{limits, page_size};
 pub(crate) use plan::ALL_PODS;
 pub(crate) use tree::{Tree, find, memory_left};

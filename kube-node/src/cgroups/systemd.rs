@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use zbus::{Connection, Proxy, Variant};
+use kube_node_host::cgroup::weight;
 
-use crate::{Error, Result, seam::Resources, shim::cgroup::weight};
+use crate::{Error, Result};
+use crate::seam::Resources;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -8,8 +8,9 @@ use std::{
 };
 
 use serde::{Deserialize, Deserializer, Serialize};
+use kube_node_host::files;
 
-use crate::{Error, Result, files};
+use crate::{Error, Result};
 
 /// The longest file, in bytes.
 const LONGEST: usize = 16 << 20;

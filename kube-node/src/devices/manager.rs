@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{net::UnixListener, sync::watch};
 use tokio_util::task::AbortOnDropHandle;
+use kube_node_host::files::{read_json, write_json};
 
 use super::{
     choice::{Device, choose},
@@ -21,13 +22,11 @@ use super::{
     plugin::Plugin,
     registration,
 };
-use crate::{
-    Error, Result,
-    files::{read_json, write_json},
-    pod::{quantity, spec::pod_ref},
-    seam::{self, ContainerConfig},
-    volumes::blocking,
-};
+use crate::{Error, Result, seam};
+use crate::pod::quantity;
+use crate::pod::spec::pod_ref;
+use crate::seam::ContainerConfig;
+use crate::volumes::blocking;
 
 /// Where it is written down who has what, so that another agent knows.
 const FILE: &str = "devices.json";

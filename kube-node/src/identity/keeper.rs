@@ -8,12 +8,13 @@ use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use kube_node_host::private::private_folder;
+use kube_node_host::files;
 
 use super::ask::ask;
 use super::request::Purpose;
 use super::{IdentityConfig, NodeCertificate};
-use crate::shim::files::private_folder;
-use crate::{Error, Result, files};
+use crate::{Error, Result};
 
 /// The least time between two certificates, whatever they say of themselves.
 const LEAST: Duration = Duration::from_secs(10);

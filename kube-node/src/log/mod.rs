@@ -16,4 +16,5 @@ mod words;
 pub(crate) use changes::Changes;
 pub use query::Query;
 pub use send::send;
+pub(crate) use send::send_lines;
 pub(crate) use words::last_words;

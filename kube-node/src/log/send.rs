@@ -60,6 +60,20 @@ pub async fn send(
     }
 }
 
+/// [`send`] for a log that a runtime holds in memory, and that does not grow.
+pub(crate) async fn send_lines(log: Vec<String>, query: Query, ended: impl Future<Output = ()>, to: mpsc::Sender<Bytes>) {
+    let tail = query.tail_lines.and_then(|lines| usize::try_from(lines).ok()).unwrap_or(usize::MAX);
+    let (mut shaper, mut lines) = (Shaper::new(&query), BytesMut::new());
+    let mut wanted = log.iter().skip(log.len().saturating_sub(tail));
+    let is_done = wanted.any(|line| shaper.line(format!("{line}\n").as_bytes(), &mut lines) == Flow::Done);
+    if to.send(lines.freeze()).await.is_ok() && query.follow && !is_done {
+        tokio::select! {
+            () = ended => {}
+            () = to.closed() => {}
+        }
+    }
+}
+
 enum Read {
     /// Some of the file was read; these lines of it are wanted.
     Lines(Bytes),

@@ -36,6 +36,9 @@ pub(crate) fn pod_labels(pod: &PodRef) -> BTreeMap<String, String> {
 
 /// Where the logs of a pod are: `<logs>/<namespace>_<name>_<uid>`.
 pub(crate) fn log_dir(logs: &Path, pod: &PodRef) -> PathBuf {
+    if logs.as_os_str().is_empty() {
+        return PathBuf::new();
+    }
     logs.join(format!("{}_{}_{}", pod.namespace, pod.name, pod.uid))
 }
 

@@ -89,7 +89,11 @@ mod tests {
     use crate::pod::spec::containers;
 
     fn all() -> Isolation {
-        Isolation { seccomp: true, apparmor: true, handlers: true, ..Isolation::default() }
+        let mut isolation = Isolation::default();
+isolation.seccomp = true;
+isolation.apparmor = true;
+isolation.handlers = true;
+isolation
     }
 
     fn pod(spec: &Value) -> Pod {
@@ -118,10 +122,14 @@ mod tests {
 
     #[test]
     fn a_label_is_refused_where_it_would_count_and_is_not_applied() {
-        let selinux = Some(SeLinuxLabel { level: "s0:c1".into(), ..SeLinuxLabel::default() });
+        let mut label = SeLinuxLabel::default();
+label.level = "s0:c1".into();
+let selinux = Some(label);
         let (security, applies) = (
             ContainerSecurity { selinux, ..ContainerSecurity::default() },
-            Isolation { selinux: true, ..all() },
+            {let mut isolation = all();
+isolation.selinux = true;
+isolation},
         );
         let cases = [(all(), true), (all(), false), (applies, true)];
         assert_eq!(

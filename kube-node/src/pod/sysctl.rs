@@ -1,11 +1,9 @@
 //! Which kernel parameters a pod may set.
 
 use k8s_openapi::api::core::v1::Pod;
+use kube_node_host::kernel::Version;
 
-use crate::{
-    kernel::Version,
-    seam::{SysctlScope, normalize_sysctl},
-};
+use crate::seam::{SysctlScope, normalize_sysctl};
 
 /// Those that concern no other pod, with the kernel since which each has been a namespace's own.
 const SAFE: [(&str, Version); 12] = [

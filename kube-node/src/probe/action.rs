@@ -8,7 +8,7 @@ use k8s_openapi::{
 };
 use tokio::net::TcpStream;
 
-use super::super::seam::{ContainerId, Runtime};
+use crate::seam::{self, ContainerId, Runtime};
 use super::url::Url;
 use crate::{Error, Result};
 
@@ -42,13 +42,7 @@ impl Target {
             if let Some(grpc) = &probe.grpc {
                 let port = u16::try_from(grpc.port)
                     .map_err(|_| Error::Invalid("gRPC port out of range".to_owned()))?;
-                return super::grpc::check(
-                    self.address(None)?,
-                    port,
-                    grpc.service.as_deref().unwrap_or_default(),
-                )
-                .await
-                .map(|()| None);
+                return self.grpc(port, grpc.service.as_deref().unwrap_or_default()).await.map(|()| None);
             }
             Err(Error::Invalid("missing probe handler".to_owned()))
         };
@@ -122,13 +116,26 @@ impl Target {
     }
 
     async fn tcp(&self, host: Option<&str>, port: u16) -> Result<()> {
-        connect(&self.address(host)?, port).await.map(|_| ())
+        match self.runtime.probe(&self.id, &seam::Probe::Tcp { port }).await {
+            Some(answer) => answer,
+            None => connect(&self.address(host)?, port).await.map(drop),
+        }
+    }
+
+    async fn grpc(&self, port: u16, service: &str) -> Result<()> {
+        match self.runtime.probe(&self.id, &seam::Probe::Grpc { port, service: service.to_owned() }).await {
+            Some(answer) => answer,
+            None => super::grpc::check(self.address(None)?, port, service).await,
+        }
     }
 
     async fn http(&self, get: &HTTPGetAction, agent: &str) -> Result<Option<Warning>> {
         let (host, port) = (self.address(get.host.as_deref())?, self.port(&get.port)?);
         let path = get.path.clone().unwrap_or_default();
         let path = if path.starts_with('/') { path } else { format!("/{path}") };
+        if let Some(answer) = self.runtime.probe(&self.id, &seam::Probe::Http { port, path: path.clone() }).await {
+            return answer.map(|()| None);
+        }
         let url = Url { tls: get.scheme.as_deref() == Some("HTTPS"), host, port, path };
         super::get::get(url, get.http_headers.as_deref().unwrap_or_default(), agent).await
     }

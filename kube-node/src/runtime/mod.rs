@@ -1,4 +1,6 @@
 //! Implementations of the [`Runtime`](crate::seam::Runtime) seam.
 
-pub mod embedded;
 pub mod fake;
+
+#[cfg(feature = "embedded")]
+pub use kube_node_runtime::embedded;

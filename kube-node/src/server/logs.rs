@@ -45,12 +45,16 @@ pub(super) async fn answer(
     let ended = end_of(events, container.id.clone(), container.state != ContainerState::Running);
     let (to, lines) = mpsc::channel::<Bytes>(QUEUE);
     let path: PathBuf = container.log_path;
-    tokio::fs::metadata(&path).await.map_err(|_| Error::not_found("log", path.display().to_string()))?;
-    tokio::spawn(async move {
-        if let Err(error) = log::send(&path, &query, ended, to).await {
-            tracing::debug!(%error, "sending a log");
-        }
-    });
+    if path.as_os_str().is_empty() {
+        tokio::spawn(log::send_lines(runtime.logs(&container.id).await?, query, ended, to));
+    } else {
+        tokio::fs::metadata(&path).await.map_err(|_| Error::not_found("log", path.display().to_string()))?;
+        tokio::spawn(async move {
+            if let Err(error) = log::send(&path, &query, ended, to).await {
+                tracing::debug!(%error, "failed to send a container log");
+            }
+        });
+    }
     let body =
         StreamBody::new(ReceiverStream::new(lines).map(|piece| Ok::<_, Infallible>(Frame::data(piece))));
     let mut response = Response::new(body.boxed_unsync());

@@ -7,6 +7,8 @@ use std::{
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as api;
+use kube_node_host::cgroup::Usage;
+use kube_node_host::usage::Content;
 
 use super::disks::{Counted, OnDisk};
 use super::groups::Found;
@@ -19,8 +21,7 @@ use super::summary::{
 use crate::node::Left;
 use crate::pod::kept::Kept;
 use crate::seam::{ContainerStats, FsUsage, NodeStats};
-use crate::shim::cgroup::Usage;
-use crate::volumes::{Content, claim_name};
+use crate::volumes::claim_name;
 
 /// Everything that was measured at a moment.
 #[derive(Debug, Clone, Default)]

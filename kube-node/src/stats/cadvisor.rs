@@ -2,13 +2,15 @@
 //!
 //! There are series of containers and of the networks of pods. cAdvisor's sums for the cgroups above containers, which dashboards filter out, are not here.
 
+
+use kube_node_host::cgroup::{BlockIo, Counters};
+
 use super::pages::{CONTAINER, Labels, Measured, Metric, containers, plain, write};
 use super::summary::{Container, Interface, Pod, Summary};
 use super::text::{
     Kind::{Counter, Gauge},
     Text, seconds,
 };
-use crate::shim::cgroup::{BlockIo, Counters};
 
 const DETAILS: [Metric<Container>; 12] = [
     ("container_memory_usage_bytes", Gauge, "Memory with all page cache", |c| {

@@ -4,6 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
 use tokio::sync::Mutex;
+use kube_node_host::cgroup::{Hierarchies, Usage};
 
 use super::assemble::{Details, Inputs};
 use super::disks::{self, Disks, OnDisk};
@@ -17,7 +18,6 @@ use crate::cgroups::ALL_PODS;
 use crate::config::{Config, Files};
 use crate::pod::{resources::cgroup_parent, spec::host_network};
 use crate::seam::{ContainerFilter, ContainerStats, Runtime};
-use crate::shim::cgroup::{Hierarchies, Usage};
 use crate::{Clock, Error, Result};
 
 /// How much is asked for.

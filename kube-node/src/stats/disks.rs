@@ -4,15 +4,14 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 use tokio::task::JoinHandle;
+use kube_node_host::usage::{Content, content};
 
-use crate::{
-    Error, Result,
-    config::Config,
-    node::{Left, disk_left},
-    pod::config::log_dir,
-    seam::PodRef,
-    volumes::{Content, PodDirs, blocking, content, places},
-};
+use crate::{Error, Result};
+use crate::config::Config;
+use crate::node::{Left, disk_left};
+use crate::pod::config::log_dir;
+use crate::seam::PodRef;
+use crate::volumes::{PodDirs, blocking, places};
 
 /// How long a count is good; upstream's.
 const AGE: SignedDuration = SignedDuration::from_mins(1);

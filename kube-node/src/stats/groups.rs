@@ -2,11 +2,12 @@
 
 use std::{collections::HashMap, path::Path};
 
+use kube_node_host::cgroup::{Hierarchies, Usage};
+
 use super::machine;
 use super::summary::{Cgroup, Interface};
 use crate::cgroups::find;
 use crate::seam::ContainerId;
-use crate::shim::cgroup::{Hierarchies, Usage};
 
 /// A pod whose group is looked at.
 #[derive(Debug, Clone, Default)]

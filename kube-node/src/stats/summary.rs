@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use serde::{Serialize, Serializer};
+use kube_node_host::cgroup::Counters;
 
 use crate::seam::PodRef;
-use crate::shim::cgroup::Counters;
 
 /// Kubernetes' times have whole seconds.
 fn seconds<S: Serializer>(at: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {

@@ -4,6 +4,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
 use serde_json::json;
+use kube_node_host::cgroup::{BlockIo, Counters, Usage};
+use kube_node_host::usage::Content;
 
 use super::assemble::{Details, Inputs};
 use super::cadvisor;
@@ -15,8 +17,6 @@ use super::summary::{Cgroup, Interface};
 use crate::node::Left;
 use crate::pod::kept::Kept;
 use crate::seam::{ContainerId, ContainerState, ContainerStats, ContainerStatus, FsUsage, PodRef};
-use crate::shim::cgroup::{BlockIo, Counters, Usage};
-use crate::volumes::Content;
 
 const AT: &str = "2026-01-01T00:10:00Z";
 

@@ -13,8 +13,8 @@ use std::{
 
 use jiff::Timestamp;
 use rustix::fs::fstat;
+use kube_node_host::folder::{Access, Folder};
 
-use super::folder::{Access, Folder};
 use crate::{Error, Result};
 
 /// Content, permission bits and owner of a file.

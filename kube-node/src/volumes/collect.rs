@@ -47,7 +47,7 @@ pub(crate) fn shows_pod(pod: &Pod) -> bool {
     })
 }
 
-fn volume_references(volume: &Volume) -> Vec<Reference> {
+pub(super) fn volume_references(volume: &Volume) -> Vec<Reference> {
     let mut out = Vec::new();
     out.extend(volume.config_map.as_ref().map(|s| Reference::ConfigMap(s.name.clone())));
     out.extend(volume.secret.as_ref().and_then(|s| s.secret_name.clone()).map(Reference::Secret));

@@ -4,13 +4,11 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod, Volume};
+use kube_node_host::folder::{Access, Folder, Presence};
 
-use super::{
-    atomic, dirs,
-    folder::{Access, Folder, Presence},
-    manager::io as during,
-    memory::Medium,
-};
+use super::{atomic, dirs};
+use super::manager::io as during;
+use super::memory::Medium;
 use crate::{
     Error, Result,
     pod::{fields::FieldContext, quantity, resources::pod_resources},

@@ -114,6 +114,7 @@ impl VolumeManager {
     /// Mounts all volumes, or brings them up to date. The error names the volume, as upstream's event does.
     pub(crate) async fn mount(&self, pod: &Pod, fields: FieldContext) -> Result<Mounted> {
         if self.config.files == Files::Skip {
+            self.sources.check(pod, fields).await?;
             return Ok(Mounted {
                 users: has_own_users(pod).then_some(users::SIMULATED),
                 ..Mounted::default()
@@ -133,9 +134,7 @@ impl VolumeManager {
         let mut mounted = Mounted { renew, users, ..Mounted::default() };
         // The runtime mounts images.
         for volume in volumes.iter().filter(|volume| volume.image.is_none()) {
-            let failed = |e: Error| {
-                Error::Failed(format!("MountVolume.SetUp failed for volume {:?} : {e}", volume.name))
-            };
+            let failed = |e| super::sources::setup_failed(volume, &e);
             let host = self.mount_one(pod, volume, &dirs, &inputs, users).await.map_err(failed)?;
             mounted.volumes.insert(volume.name.clone(), host);
         }

@@ -4,8 +4,8 @@ use std::{ffi::CString, io, path::Path};
 
 use k8s_openapi::api::core::v1::Pod;
 use rustix::mount::{MountFlags, mount as mount_new};
+use kube_node_host::folder::{Folder, Presence};
 
-use super::folder::{Folder, Presence};
 use crate::{Error, Result, pod::spec};
 
 /// What an `emptyDir` with a medium is made of.

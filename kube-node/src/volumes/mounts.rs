@@ -8,13 +8,10 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::{Container, ImageVolumeSource, Pod, Volume, VolumeMount};
+use kube_node_host::folder::Folder;
 
-use super::{
-    Mounted, PodDirs, files,
-    folder::Folder,
-    manager::{HostVolume, Writer},
-    places, subpath, users,
-};
+use super::{Mounted, PodDirs, files, places, subpath, users};
+use super::manager::{HostVolume, Writer};
 use crate::{
     Error, Result, dns,
     pod::{
@@ -95,7 +92,9 @@ fn is_in_memory(pod: &Pod, volume: &str) -> bool {
 fn image_mount(wanted: &VolumeMount, source: &ImageVolumeSource, envs: &[(String, String)]) -> Result<Mount> {
     let (user_image, sub_path) =
         (source.reference.clone().unwrap_or_default(), sub_path(wanted, envs)?.unwrap_or_default().into());
-    let image = Some(ImageMount { image: String::new(), user_image, sub_path });
+    let mut image = ImageMount::default();
+(image.user_image, image.sub_path) = (user_image, sub_path);
+let image = Some(image);
     Ok(Mount {
         container_path: Path::new("/").join(&wanted.mount_path),
         read_only: true,

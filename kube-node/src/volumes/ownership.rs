@@ -7,8 +7,8 @@ use rustix::{
     fs::{FileType, fstat},
     io::Errno,
 };
+use kube_node_host::folder::{Access, Folder, Names, is};
 
-use super::folder::{Access, Folder, Names, is};
 use crate::{Error, Result, pod::security::pod_context};
 
 /// What the group may do with files.

@@ -6,7 +6,10 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use super::{blocking, dirs, folder::Folder, local, manager::io};
+use kube_node_host::folder::Folder;
+
+use super::{blocking, dirs, local};
+use super::manager::io;
 use crate::{Error, Result};
 
 /// Folders of a node that serve as persistent volumes, by name.

@@ -5,10 +5,9 @@ use std::{
     path::Path,
 };
 
-use super::{
-    folder::{Access, Folder},
-    manager::{HostVolume, Writer},
-};
+use kube_node_host::folder::{Access, Folder};
+
+use super::manager::{HostVolume, Writer};
 use crate::seam::Mount;
 
 /// Files that runtimes mount by themselves.

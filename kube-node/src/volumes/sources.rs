@@ -1,11 +1,13 @@
 //! What the content of volumes comes from: objects and tokens.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use kube::Client;
 
 use super::{
-    collect::{Inputs, references},
+    collect::{Inputs, payload, volume_references},
     token::Tokens,
 };
 use crate::{
@@ -34,7 +36,7 @@ impl Sources {
     ) -> Result<(Inputs, Option<Timestamp>)> {
         let namespace = pod_ref(pod).namespace;
         let mut inputs = Inputs { fields, ..Inputs::default() };
-        for reference in references(pod) {
+        for reference in volumes.iter().flat_map(volume_references).collect::<BTreeSet<_>>() {
             match reference {
                 Reference::ConfigMap(name) => {
                     let found = self.objects.config_map(&namespace, &name).await?;
@@ -48,6 +50,19 @@ impl Sources {
         }
         let renew = self.tokens(pod, volumes, &mut inputs).await?;
         Ok((inputs, renew))
+    }
+
+    /// Fails as a mount would when a ConfigMap, a Secret or a key is missing, for a node that writes no files. Volumes with a service
+    /// account token are left out: every pod has one, and nothing would read it.
+    pub(super) async fn check(&self, pod: &Pod, fields: FieldContext) -> Result<()> {
+        let has_token = |volume: &Volume| {
+            let mut parts = volume.projected.iter().flat_map(|p| p.sources.iter().flatten());
+            parts.any(|part| part.service_account_token.is_some())
+        };
+        let all = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        let volumes = Vec::from_iter(all.filter(|v| !has_token(v) && !volume_references(v).is_empty()).cloned());
+        let (inputs, _) = self.inputs(pod, &volumes, fields).await?;
+        volumes.iter().try_for_each(|volume| payload(pod, volume, &inputs).map(drop).map_err(|e| setup_failed(volume, &e)))
     }
 
     async fn tokens(&self, pod: &Pod, volumes: &[Volume], inputs: &mut Inputs) -> Result<Option<Timestamp>> {
@@ -73,4 +88,9 @@ impl Sources {
     pub(super) fn forget(&self, uid: &str) {
         self.tokens.forget(uid);
     }
+}
+
+/// The error of a volume, as upstream's `FailedMount` event has it.
+pub(super) fn setup_failed(volume: &Volume, error: &Error) -> Error {
+    Error::Failed(format!("MountVolume.SetUp failed for volume {:?} : {error}", volume.name))
 }

@@ -18,11 +18,9 @@ use rustix::{
         open_tree, unmount,
     },
 };
+use kube_node_host::folder::{Access, Folder, is, itself};
 
-use super::{
-    dirs,
-    folder::{Access, Folder, is, itself},
-};
+use super::dirs;
 use crate::seam::MountPropagation;
 
 /// How often a look is repeated while somebody renames folders that it goes through.

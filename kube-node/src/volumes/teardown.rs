@@ -10,8 +10,10 @@ use rustix::{
     io::Errno,
     mount::{MountPropagationFlags, UnmountFlags, mount_change, unmount},
 };
+use kube_node_host::folder::Folder;
 
-use super::{PodDirs, folder::Folder, manager::io};
+use super::PodDirs;
+use super::manager::io;
 use crate::{Error, Result};
 
 /// Unmounts what the node itself mounted below a pod's directory and removes it. A driver's mount there is an error: what it holds is somebody's

@@ -7,35 +7,28 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use kube_node_host::{kernel, resolv};
+use kube_node_host::kernel::Version;
 
-use crate::{
-    Clock,
-    claims::Claims,
-    config::{Capacity, Config, Files},
-    devices::Devices,
-    events::Recorder,
-    kernel::{self, Version},
-    ledger::Ledger,
-    network::resolv,
-    objects::Objects,
-    packed::Model,
-    pod::{
-        apparmor,
-        fields::FieldContext,
-        isolation,
-        kept::{Kept, Outline},
-        observed::Ending,
-        place::{asks_for_labels, is_wanted},
-        ports, pressure,
-        resize::Refusal,
-        security::has_strict_groups,
-        status::NodeFacts,
-        sysctl,
-    },
-    seam::{DnsConfig, Runtime},
-    volumes::VolumeManager,
-    worker::Stages,
-};
+use crate::Clock;
+use crate::claims::Claims;
+use crate::config::{Capacity, Config, Files};
+use crate::devices::Devices;
+use crate::events::Recorder;
+use crate::ledger::Ledger;
+use crate::objects::Objects;
+use crate::packed::Model;
+use crate::pod::{apparmor, isolation, ports, pressure, sysctl};
+use crate::pod::fields::FieldContext;
+use crate::pod::kept::{Kept, Outline};
+use crate::pod::observed::Ending;
+use crate::pod::place::{asks_for_labels, is_wanted};
+use crate::pod::resize::Refusal;
+use crate::pod::security::has_strict_groups;
+use crate::pod::status::NodeFacts;
+use crate::seam::{DnsConfig, Runtime};
+use crate::volumes::VolumeManager;
+use crate::worker::Stages;
 
 /// What the API server last said about a pod.
 #[derive(Debug, Clone)]

@@ -81,7 +81,10 @@ mod tests {
         };
         let (none, all) = (
             Isolation::default(),
-            Isolation { recursive_read_only: true, image_volumes: true, ..Isolation::default() },
+            {let mut isolation = Isolation::default();
+isolation.recursive_read_only = true;
+isolation.image_volumes = true;
+isolation},
         );
         let plain = Mount { container_path: "/a".into(), ..Mount::default() };
         assert_eq!(
@@ -89,7 +92,7 @@ mod tests {
             [false, true]
         );
         let image =
-            Mount { image: Some(ImageMount { user_image: "data".into(), ..ImageMount::default() }), ..plain };
+            Mount { image: Some({ let mut image = ImageMount::default(); image.user_image = "data".into(); image }), ..plain };
         assert_eq!(fitted(&image, none), None);
         assert_eq!(fitted(&image, all).unwrap().image.unwrap().image, "sha256:1");
     }

@@ -5,13 +5,12 @@ mod plugins;
 
 use std::{pin::pin, time::Duration};
 
+use kube_node_seam::progress::Observer;
+
 use super::{ops::Subject, start::StartError};
-use crate::{
-    events::Level,
-    image::progress::Observer,
-    pod::spec::{PodContainer, pod_ref, spec_of},
-    seam::{ImageService, ImageStatus, RegistryAuth},
-};
+use crate::events::Level;
+use crate::pod::spec::{PodContainer, pod_ref, spec_of};
+use crate::seam::{ImageService, ImageStatus, RegistryAuth};
 
 /// When a pull first reports its progress. Each pause is twice the last, since only so many events of a pod are written.
 const FIRST_REPORT: Duration = Duration::from_secs(3);

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
+use kube_node_host::cgroup::Hierarchies;
 
 use super::Context;
-use crate::{Config, pod::resources::pod_resources, seam::Resources, shim::cgroup::Hierarchies};
+use crate::Config;
+use crate::pod::resources::pod_resources;
+use crate::seam::Resources;
 
 impl Context {
     /// Weight and limits of a pod's own cgroup.

@@ -4,25 +4,21 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::ResourceRequirements;
+use kube_node_host::kernel;
 
 use super::{claims, hooks, mounts, ops::Subject, pull, resize, resources};
-use crate::{
-    Error,
-    config::{Config, Files},
-    env::{self, EnvContext},
-    events::Level,
-    kernel,
-    objects::Reference,
-    pod::{
-        config::{ContainerInputs, container_config},
-        isolation::{check_container, check_selinux},
-        mirror::is_static,
-        security::SeccompRules,
-        spec::{PodContainer, pod_ref},
-    },
-    seam::{ContainerConfig, ContainerId, ImageStatus, Mount},
-    volumes::{PodDirs, blocking, container_mounts},
-};
+use crate::{Error, env};
+use crate::config::{Config, Files};
+use crate::env::EnvContext;
+use crate::events::Level;
+use crate::objects::Reference;
+use crate::pod::config::{ContainerInputs, container_config};
+use crate::pod::isolation::{check_container, check_selinux};
+use crate::pod::mirror::is_static;
+use crate::pod::security::SeccompRules;
+use crate::pod::spec::{PodContainer, pod_ref};
+use crate::seam::{ContainerConfig, ContainerId, ImageStatus, Mount};
+use crate::volumes::{PodDirs, blocking, container_mounts};
 
 /// Why a container was not started.
 #[derive(Debug, Clone, PartialEq, Eq)]

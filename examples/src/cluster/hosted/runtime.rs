@@ -201,6 +201,14 @@ impl Runtime for Hosting {
         Ok(Box::new(stream.map_err(Error::io(format!("connect to port {port}")))?))
     }
 
+    async fn probe(&self, id: &ContainerId, probe: &kube_node::seam::Probe) -> Option<Result<()>> {
+        if self.role(id).is_some() { None } else { self.inner.probe(id, probe).await }
+    }
+
+    async fn logs(&self, id: &ContainerId) -> Result<Vec<String>> {
+        self.inner.logs(id).await
+    }
+
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {
         self.inner.events()
     }

@@ -7,13 +7,13 @@ use http::request::Parts;
 use http::{HeaderValue, Method};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
+use kube_api_storage::user::User;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::request::{Query, RequestInfo, Verb};
+use kube_api_schema::selector::FieldSelector;
 
-use crate::audit::Trail;
-use crate::auth::User;
-use crate::error::{Error, Result};
-use crate::flow::{Schema, Seat};
-use crate::request::{Query, RequestInfo, Verb};
-use crate::selector::FieldSelector;
+use crate::policy::audit::Trail;
+use crate::policy::flow::{Schema, Seat};
 use crate::server::{Inner, node};
 
 /// Bytes of an audit id that a client may give.

@@ -1,7 +1,9 @@
 //! The audit log learns of a request, also of one whose sender is unknown.
 
+
+use kube_api_schema::error::Result;
+
 use super::{Arrival, Inner};
-use crate::error::Result;
 
 pub(super) async fn step(server: &Inner, arrival: &mut Arrival<'_>) -> Result<()> {
     let Some(auditing) = &server.audit else { return Ok(()) };

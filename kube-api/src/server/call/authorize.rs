@@ -1,9 +1,11 @@
 //! Whether the sender may.
 
+
+use kube_api_schema::error::Result;
+
 use super::arrival::take;
 use super::{Arrival, Inner};
-use crate::auth::{Attributes, Question, Verdict};
-use crate::error::Result;
+use crate::policy::auth::{Attributes, Question, Verdict};
 
 pub(super) async fn step(server: &Inner, arrival: &mut Arrival<'_>) -> Result<()> {
     let attributes = Attributes { user: take(&mut arrival.user)?, info: take(&mut arrival.info)? };

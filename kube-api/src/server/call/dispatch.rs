@@ -2,14 +2,16 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Response};
+use kube_api_kinds::notes;
+use kube_api_storage::body::Body;
+use kube_api_schema::error::Result;
+use kube_api_storage::request::{Accept, Offer, RequestInfo};
+use kube_api_storage::encode;
+use kube_api_schema::protobuf;
 
 use super::{Call, Inner};
-use crate::admission::{AuditAnnotations, notes};
-use crate::body::Body;
-use crate::error::Result;
-use crate::request::{Accept, Offer, RequestInfo};
+use crate::policy::admission::AuditAnnotations;
 use crate::server::answer;
-use crate::{encode, protobuf};
 
 impl Inner {
     /// In which formats an answer can be had.

@@ -1,9 +1,11 @@
 //! For whom a request is made.
 
+
+use kube_api_schema::error::Result;
+
 use super::arrival::take;
 use super::{Arrival, Inner};
-use crate::auth::impersonate;
-use crate::error::Result;
+use crate::policy::auth::impersonate;
 
 pub(super) async fn step(server: &Inner, arrival: &mut Arrival<'_>) -> Result<()> {
     let headers = &mut arrival.parts.headers;

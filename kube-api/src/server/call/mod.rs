@@ -17,12 +17,12 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
+use kube_api_storage::user::User;
+use kube_api_storage::body::Body;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::request::{Accept, Offer, Query, RequestInfo};
 
 use super::{Inner, ResponseFuture};
-use crate::auth::User;
-use crate::body::Body;
-use crate::error::{Error, Result};
-use crate::request::{Accept, Offer, Query, RequestInfo};
 use arrival::{Arrival, Record};
 
 /// A request's body, whatever its type was; of an error only the text is kept.

@@ -1,11 +1,11 @@
 //! When it is a request's turn. Callers in this process never wait, and neither does what goes on for long, but for a watch that begins.
 
 use tokio::time::Instant;
+use kube_api_storage::user::InProcess;
+use kube_api_schema::error::Result;
+use kube_api_storage::request::Verb;
 
 use super::{Arrival, Inner};
-use crate::auth::InProcess;
-use crate::error::Result;
-use crate::request::Verb;
 use crate::server::inflight;
 
 pub(super) async fn step(server: &Inner, arrival: &mut Arrival<'_>) -> Result<()> {

@@ -7,11 +7,11 @@ use futures::StreamExt;
 use http::header::UPGRADE;
 use http::{HeaderValue, Response};
 use http_body_util::{BodyExt, Limited};
+use kube_api_storage::body::Body;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::request::{Accept, Offer, Verb};
 
 use super::{Arrival, Call, Incoming, Inner, timed_out};
-use crate::body::Body;
-use crate::error::{Error, Result};
-use crate::request::{Accept, Offer, Verb};
 use crate::server::socket::{Socket, WATCHES};
 use crate::server::{heavy, node};
 
@@ -46,7 +46,7 @@ impl Inner {
         } else {
             self.in_time(&mut call, bytes).await?
         };
-        Ok(response.map(|body| body.with_permit(permit).with_seat(seat)))
+        Ok(response.map(|body| body.with_permit(permit).holding(seat)))
     }
 
     async fn begin_watch(&self, mut call: Call) -> Result<Response<Body>> {
@@ -67,11 +67,6 @@ impl Inner {
     async fn in_time(&self, call: &mut Call, body: Bytes) -> Result<Response<Body>> {
         let longest = self.registry.config.request_timeout;
         let limit = call.query().timeout()?.map_or(longest, |wanted| wanted.min(longest));
-        let writes = matches!(call.info.verb, Verb::Create | Verb::Update | Verb::Patch | Verb::Delete);
-        let place = writes.then(|| self.registry.abreast.join());
-        if place.is_some() {
-            self.registry.abreast.gather((&call.info.resource, &call.info.subresource)).await;
-        }
         let work = std::pin::pin!(self.dispatch(call, body));
         tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timed_out()))
     }

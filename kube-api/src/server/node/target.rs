@@ -1,10 +1,10 @@
 //! What `NAME`, `NAME:PORT` and `SCHEME:NAME:PORT` mean in the address of a proxy.
 
 use serde_json::Value;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object::{meta, text};
+use kube_api_schema::pointer::Reach;
 
-use crate::error::{Error, Result};
-use crate::object::{meta, text};
-use crate::pointer::Reach;
 
 /// Something that a request is passed on to.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,20 +1,17 @@
 //! How a cache gets to know things: from lists, from a watch, and from the answers to our own writes.
 
-use super::state::{State, covers, name, name_of, revision, uid_of};
-use super::{Cached, Change, Informer, Progress, revision_of};
-use crate::{Head, Key, ReadError, Unreadable};
+use super::cache::{Cache, Progress};
+use super::object::{Change, Object};
+use super::state::{State, covers, name, name_of, revision};
+use crate::{Head, Key, Unreadable};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-impl<K: Cached> Informer<K> {
-    /// Takes a full list as of a revision: everything not in it is gone.
-    pub fn replace(&self, items: Vec<K>, revision: u64) {
-        self.take_list(items.into_iter().map(Arc::new).collect(), &[], revision);
-    }
-
-    pub(super) fn take_list(&self, items: Vec<Arc<K>>, unreadable: &[Arc<Unreadable>], revision: u64) {
-        let mut state = self.shared.state.write();
+impl Cache {
+    pub(super) fn take_list(&self, items: Vec<Arc<dyn Object>>, unreadable: &[Arc<Unreadable>], revision: u64) {
+        let mut state = self.state.write();
         (state.revision, state.deleted) = (revision, HashSet::new());
         let named = unreadable.iter().map(|object| (object.key(), object.clone())).collect();
         let mut lost = std::mem::replace(&mut state.unreadable, named);
@@ -27,15 +24,14 @@ impl<K: Cached> Informer<K> {
         self.publish(&changes);
         self.publish_odd(unreadable, false);
         self.publish_odd(&Vec::from_iter(lost.into_values()), true);
-        self.shared.progress.send_replace(Progress::Synced);
+        self.progress.send_replace(Progress::Synced);
     }
 
-    /// Takes an added or modified object from the watch.
-    pub fn apply(&self, object: K) {
+    pub(super) fn apply(&self, object: Arc<dyn Object>) {
         self.change(|state| {
-            state.revision = state.revision.max(revision_of(&object));
-            state.forget_unreadable(|| Key::of(&object));
-            if state.deleted.contains(uid_of(&object)) { None } else { state.insert(Arc::new(object)) }
+            state.revision = state.revision.max(object.revision());
+            state.forget_unreadable(|| object.key());
+            if state.deleted.contains(object.uid()) { None } else { state.insert(object) }
         });
     }
 
@@ -51,9 +47,7 @@ impl<K: Cached> Informer<K> {
         self.publish_odd(&[object], false);
     }
 
-    /// Takes a deletion from the watch.
-    pub fn remove(&self, object: &K) {
-        let meta = object.meta();
+    pub(super) fn remove(&self, meta: &ObjectMeta) {
         let fields = [&meta.namespace, &meta.name, &meta.uid, &meta.resource_version];
         let [namespace, name, uid, version] =
             fields.map(|field| Cow::from(field.as_deref().unwrap_or_default()));
@@ -71,30 +65,19 @@ impl<K: Cached> Informer<K> {
         self.publish_odd(odd.as_slice(), true);
     }
 
-    /// Takes note that the watch has passed a revision.
-    pub fn progress(&self, revision: u64) {
-        let mut state = self.shared.state.write();
+    pub(super) fn progress(&self, revision: u64) {
+        let mut state = self.state.write();
         state.revision = state.revision.max(revision);
     }
 
-    /// Takes the server's answer to a create, update or patch of ours.
-    pub fn absorb(&self, object: K) {
+    pub(super) fn absorb(&self, object: Arc<dyn Object>) {
         self.change(|state| {
-            let is_old = revision_of(&object) <= state.revision || state.deleted.contains(uid_of(&object));
-            if is_old { None } else { state.insert(Arc::new(object)) }
+            let is_old = object.revision() <= state.revision || state.deleted.contains(object.uid());
+            if is_old { None } else { state.insert(object) }
         });
     }
 
-    /// The same for an answer that is read only if the watch has not brought it. One that makes no sense is left to the watch.
-    pub fn absorb_text(&self, text: &str, read: fn(&str) -> Result<K, ReadError>) {
-        let is_news = revision(Some(&Head::of(text).version)) > self.shared.state.read().revision;
-        if is_news && let Ok(object) = read(text) {
-            self.absorb(object);
-        }
-    }
-
-    /// Takes the server's confirmation that an object is gone.
-    pub fn absorb_deleted(&self, key: &Key, uid: &str) {
+    pub(super) fn absorb_deleted(&self, key: &Key, uid: &str) {
         self.change(|state| {
             let change = state.remove(&name(&key.namespace, &key.name), |known| known == uid)?;
             state.deleted.insert(uid.to_owned());
@@ -103,27 +86,27 @@ impl<K: Cached> Informer<K> {
     }
 
     /// The object, if this version of it or a later one is known.
-    pub(super) fn covering(&self, head: &Head<'_>) -> Option<Arc<K>> {
-        let known = self.shared.state.read().get(&name(&head.namespace, &head.name));
+    pub(super) fn covering(&self, head: &Head<'_>) -> Option<Arc<dyn Object>> {
+        let known = self.state.read().get(&name(&head.namespace, &head.name));
         known.filter(|known| covers(&**known, revision(Some(&head.version))))
     }
 
     /// Handlers hear of a change when the lock is free again: they may ask the cache.
-    fn change(&self, make: impl FnOnce(&mut State<K>) -> Option<Change<K>>) {
-        let change = make(&mut self.shared.state.write());
+    fn change(&self, make: impl FnOnce(&mut State) -> Option<Change>) {
+        let change = make(&mut self.state.write());
         self.publish(change.as_slice());
     }
 }
 
 /// Takes out what a list lacks. What the server acknowledged to us after the list was taken stays: the watch will confirm it.
-fn remove_unlisted<K: Cached>(state: &mut State<K>, items: &[Arc<K>]) -> Vec<Change<K>> {
-    let is_odd = |known: &K| {
-        state.unreadable.get(&Key::of(known)).is_some_and(|odd| odd.metadata.uid == known.meta().uid)
+fn remove_unlisted(state: &mut State, items: &[Arc<dyn Object>]) -> Vec<Change> {
+    let is_odd = |known: &dyn Object| {
+        state.unreadable.get(&known.key()).is_some_and(|odd| odd.metadata.uid == known.metadata().uid)
     };
-    let due = state.all().filter(|known| revision_of(&**known) <= state.revision && !is_odd(known));
-    let mut gone: Vec<String> = due.map(|known| name_of(known.meta())).collect();
+    let due = state.all().filter(|known| known.revision() <= state.revision && !is_odd(&**known));
+    let mut gone: Vec<String> = due.map(|known| name_of(known.metadata())).collect();
     if !gone.is_empty() {
-        let listed: HashSet<String> = items.iter().map(|item| name_of(item.meta())).collect();
+        let listed: HashSet<String> = items.iter().map(|item| name_of(item.metadata())).collect();
         gone.retain(|name| !listed.contains(name));
     }
     gone.iter().filter_map(|name| state.remove(name, |_| true)).collect()

@@ -2,27 +2,22 @@
 
 use super::listing::{Listing, Read};
 use super::state::revision;
-use super::{Cached, Informer, Progress};
+use super::cache::{Cache, Progress};
 use crate::follower::{Follower, Told};
-use crate::{ReadError, Source};
-use serde_json::value::RawValue;
+use crate::Source;
+use futures::future::BoxFuture;
 use std::ops::Range;
 use std::sync::Arc;
 
-impl<K: Cached> Informer<K> {
-    /// Keeps the cache equal to what a source tells. It has no end; drop it to stop.
-    pub async fn follow(&self, source: Source, read: fn(&RawValue) -> Result<K, ReadError>) {
-        self.run(source, Arc::new(move |text| read(serde_json::from_str(text)?))).await;
+impl Cache {
+    pub(super) fn run(self: &Arc<Self>, source: Source, read: Read) -> BoxFuture<'_, ()> {
+        // An async function is compiled wherever it is polled; boxed, it is compiled here.
+        Box::pin(self.follow(source, read))
     }
 
-    /// The same for a reader that finds out itself whether a text is JSON, which saves a pass over it.
-    pub async fn follow_text(&self, source: Source, read: fn(&str) -> Result<K, ReadError>) {
-        self.run(source, Arc::new(read)).await;
-    }
-
-    async fn run(&self, source: Source, read: Read<K>) {
+    async fn follow(self: &Arc<Self>, source: Source, read: Read) {
         let decoders = source.decoders();
-        let (mut follower, mut list) = (Follower::new(source), None::<Listing<K>>);
+        let (mut follower, mut list) = (Follower::new(source), None::<Listing>);
         loop {
             match (follower.next().await, &mut list) {
                 (Told::Begun, list) => *list = Some(Listing::new(decoders.clone())),
@@ -42,10 +37,10 @@ impl<K: Cached> Informer<K> {
     }
 
     /// Takes an object of a watch, which the answer to a write of ours may have brought already.
-    fn watched(&self, follower: &mut Follower, at: &Range<usize>, read: &Read<K>) {
+    fn watched(&self, follower: &mut Follower, at: &Range<usize>, read: &Read) {
         let head = follower.passed(at);
         if self.covering(&head).is_some() {
-            self.shared.state.write().forget_unreadable(|| head.key());
+            self.state.write().forget_unreadable(|| head.key());
             return self.progress(revision(Some(&head.version)));
         }
         match read(follower.text(at)) {
@@ -56,7 +51,7 @@ impl<K: Cached> Informer<K> {
 
     /// Takes note that the server does not have the kind.
     fn miss(&self) {
-        self.shared.progress.send_if_modified(|progress| {
+        self.progress.send_if_modified(|progress| {
             let waits = *progress == Progress::Waiting;
             if waits {
                 *progress = Progress::Absent;

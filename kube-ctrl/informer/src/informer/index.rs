@@ -1,29 +1,32 @@
 //! Objects by words that a function finds in them.
 
-use super::IndexFn;
+use super::object::Object;
 use super::state::{Name, Place};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-pub(super) struct Index<K> {
+/// Maps an object to the words it is found under.
+pub(super) type Words = Box<dyn Fn(&dyn Object) -> Vec<String> + Send + Sync>;
+
+pub(super) struct Index {
     pub(super) name: &'static str,
-    words: IndexFn<K>,
-    entries: HashMap<String, Found<K>>,
+    words: Words,
+    entries: HashMap<String, Found>,
 }
 
 /// What is under a word. Under most words there is one object, which needs no tree.
-enum Found<K> {
-    One(Name, Place<K>),
-    Many(BTreeMap<Name, Place<K>>),
+enum Found {
+    One(Name, Place),
+    Many(BTreeMap<Name, Place>),
 }
 
-impl<K> Index<K> {
-    pub(super) fn new(name: &'static str, words: IndexFn<K>) -> Self {
+impl Index {
+    pub(super) fn new(name: &'static str, words: Words) -> Self {
         Self { name, words, entries: HashMap::new() }
     }
 
-    pub(super) fn get(&self, word: &str) -> Vec<Arc<K>> {
+    pub(super) fn get(&self, word: &str) -> Vec<Arc<dyn Object>> {
         match self.entries.get(word) {
             None => Vec::new(),
             Some(Found::One(_, place)) => vec![place.read().clone()],
@@ -32,15 +35,15 @@ impl<K> Index<K> {
     }
 
     /// Takes note of what an object has become. Most changes leave its words as they were.
-    pub(super) fn replace(&mut self, name: &Name, place: &Place<K>, versions: [Option<&K>; 2]) {
-        let [before, after] = versions.map(|object| object.map(self.words).unwrap_or_default());
+    pub(super) fn replace(&mut self, name: &Name, place: &Place, versions: [Option<&dyn Object>; 2]) {
+        let [before, after] = versions.map(|object| object.map(&self.words).unwrap_or_default());
         if before != after {
             before.into_iter().for_each(|word| self.remove(name, word));
             after.into_iter().for_each(|word| self.insert(name.clone(), place.clone(), word));
         }
     }
 
-    fn insert(&mut self, name: Name, place: Place<K>, word: String) {
+    fn insert(&mut self, name: Name, place: Place, word: String) {
         match self.entries.entry(word) {
             Entry::Vacant(entry) => _ = entry.insert(Found::One(name, place)),
             Entry::Occupied(mut entry) => match entry.get_mut() {

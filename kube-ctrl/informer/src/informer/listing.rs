@@ -7,7 +7,8 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Cached, Informer};
+use super::cache::Cache;
+use super::object::Object;
 use crate::follower::Follower;
 use crate::{Head, ReadError, Unreadable};
 
@@ -15,25 +16,25 @@ use crate::{Head, ReadError, Unreadable};
 const AT_ONCE: usize = 4;
 
 /// Makes an object of its text.
-pub(super) type Read<K> = Arc<dyn Fn(&str) -> Result<K, ReadError> + Send + Sync>;
+pub(super) type Read = Arc<dyn Fn(&str) -> Result<Arc<dyn Object>, ReadError> + Send + Sync>;
 
 /// What a list has named so far. Each object has a place of its own: a list of the objects themselves would need the memory of all of them
 /// once more.
-pub(super) struct Listing<K> {
-    pub(super) items: Vec<Arc<K>>,
+pub(super) struct Listing {
+    pub(super) items: Vec<Arc<dyn Object>>,
     pub(super) unreadable: Vec<Arc<Unreadable>>,
-    pages: VecDeque<AbortOnDropHandle<Decoded<K>>>,
+    pages: VecDeque<AbortOnDropHandle<Decoded>>,
     decoders: Handle,
 }
 
 /// A page that has been read.
-struct Decoded<K> {
+struct Decoded {
     text: String,
-    items: Vec<Arc<K>>,
+    items: Vec<Arc<dyn Object>>,
     unreadable: Vec<(Range<usize>, ReadError)>,
 }
 
-impl<K: Cached> Listing<K> {
+impl Listing {
     pub(super) fn new(decoders: Handle) -> Self {
         Self { items: Vec::new(), unreadable: Vec::new(), pages: VecDeque::new(), decoders }
     }
@@ -41,8 +42,8 @@ impl<K: Cached> Listing<K> {
     /// Takes the page that has come, of which `first` was told. Returns when no page waits for a thread.
     pub(super) async fn add(
         &mut self,
-        cache: &Informer<K>,
-        read: &Read<K>,
+        cache: &Arc<Cache>,
+        read: &Read,
         follower: &mut Follower,
         first: Range<usize>,
     ) {
@@ -72,19 +73,19 @@ impl<K: Cached> Listing<K> {
 }
 
 /// Every list but the first has mostly versions that are known.
-async fn decode<K: Cached>(
-    cache: Informer<K>,
-    read: Read<K>,
+async fn decode(
+    cache: Arc<Cache>,
+    read: Read,
     text: String,
     places: impl Iterator<Item = Range<usize>>,
-) -> Decoded<K> {
+) -> Decoded {
     let (mut items, mut unreadable) = (Vec::new(), Vec::new());
     for at in places {
         // A page takes long, and others have something to do too.
         tokio::task::coop::consume_budget().await;
         let object = text.get(at.clone()).unwrap_or_default();
         let known = cache.is_synced().then(|| cache.covering(&Head::of(object))).flatten();
-        match known.map_or_else(|| read(object).map(Arc::new), Ok) {
+        match known.map_or_else(|| read(object), Ok) {
             Ok(object) => items.push(object),
             Err(error) => unreadable.push((at, error)),
         }

@@ -1,7 +1,7 @@
 //! What an informer holds, without its locks.
 
-use super::index::Index;
-use super::{Cached, Change, IndexFn};
+use super::index::{Index, Words};
+use super::object::{Change, Object};
 use crate::{Key, Unreadable};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
@@ -14,14 +14,15 @@ use std::sync::Arc;
 /// Namespace and name in one text, which is ordered as keys are and compared in one step. Indexes share it.
 pub(super) type Name = Arc<str>;
 /// Where an object's newest version is. Indexes share it, so that they need neither a search to answer nor a change for each version.
-pub(super) type Place<K> = Arc<RwLock<Arc<K>>>;
+pub(super) type Place = Arc<RwLock<Arc<dyn Object>>>;
 
 /// The objects of one kind, as far as they are known.
-pub(super) struct State<K> {
-    objects: BTreeMap<Name, Place<K>>,
+#[derive(Default)]
+pub(super) struct State {
+    objects: BTreeMap<Name, Place>,
     /// Objects whose newest version could not be read.
     pub(super) unreadable: BTreeMap<Key, Arc<Unreadable>>,
-    indexes: Vec<Index<K>>,
+    indexes: Vec<Index>,
     /// The newest revision the watch has delivered or announced.
     pub(super) revision: u64,
     /// Objects we have deleted whose deletion the watch has not delivered yet.
@@ -45,32 +46,16 @@ pub(super) fn revision(version: Option<&str>) -> u64 {
     version.and_then(|version| version.parse().ok()).unwrap_or(0)
 }
 
-pub(super) fn uid_of<K: Resource>(object: &K) -> &str {
-    object.meta().uid.as_deref().unwrap_or_default()
-}
-
-impl<K> Default for State<K> {
-    fn default() -> Self {
-        Self {
-            objects: BTreeMap::new(),
-            unreadable: BTreeMap::new(),
-            indexes: Vec::new(),
-            revision: 0,
-            deleted: HashSet::new(),
-        }
-    }
-}
-
-impl<K> State<K> {
-    pub(super) fn get(&self, name: &str) -> Option<Arc<K>> {
+impl State {
+    pub(super) fn get(&self, name: &str) -> Option<Arc<dyn Object>> {
         self.objects.get(name).map(|place| place.read().clone())
     }
 
-    pub(super) fn all(&self) -> impl ExactSizeIterator<Item = Arc<K>> {
+    pub(super) fn all(&self) -> impl ExactSizeIterator<Item = Arc<dyn Object>> {
         self.objects.values().map(|place| place.read().clone())
     }
 
-    pub(super) fn within(&self, namespace: &str) -> impl Iterator<Item = Arc<K>> {
+    pub(super) fn within(&self, namespace: &str) -> impl Iterator<Item = Arc<dyn Object>> {
         // Most kinds have no objects, and are asked at each change of a pod.
         let found = (!self.objects.is_empty()).then(|| {
             let (first, end) = (name(namespace, ""), [namespace, "\u{1}"].concat());
@@ -80,30 +65,28 @@ impl<K> State<K> {
     }
 
     /// The objects under a word of an index.
-    pub(super) fn indexed(&self, index: &str, word: &str) -> Vec<Arc<K>> {
+    pub(super) fn indexed(&self, index: &str, word: &str) -> Vec<Arc<dyn Object>> {
         self.indexes.iter().find(|known| known.name == index).map(|index| index.get(word)).unwrap_or_default()
     }
 
     /// Adds an index, unless there is one of that name.
-    pub(super) fn index(&mut self, name: &'static str, words: IndexFn<K>) {
+    pub(super) fn index(&mut self, name: &'static str, words: Words) {
         if self.indexes.iter().all(|index| index.name != name) {
             let mut index = Index::new(name, words);
             self.objects
                 .iter()
-                .for_each(|(name, place)| index.replace(name, place, [None, Some(&place.read())]));
+                .for_each(|(name, place)| index.replace(name, place, [None, Some(&**place.read())]));
             self.indexes.push(index);
         }
     }
-}
 
-impl<K: Cached> State<K> {
     /// Takes a version of an object, unless one is known that is at least as new.
-    pub(super) fn insert(&mut self, new: Arc<K>) -> Option<Change<K>> {
-        let (name, place, old) = match self.objects.entry(name_of(new.meta()).into()) {
+    pub(super) fn insert(&mut self, new: Arc<dyn Object>) -> Option<Change> {
+        let (name, place, old) = match self.objects.entry(name_of(new.metadata()).into()) {
             Entry::Vacant(entry) => {
                 (entry.key().clone(), entry.insert(Arc::new(RwLock::new(new.clone()))), None)
             }
-            Entry::Occupied(entry) if covers(&**entry.get().read(), revision_of(&*new)) => return None,
+            Entry::Occupied(entry) if covers(&**entry.get().read(), new.revision()) => return None,
             Entry::Occupied(entry) => {
                 let old = std::mem::replace(&mut *entry.get().write(), new.clone());
                 (entry.key().clone(), entry.into_mut(), Some(old))
@@ -111,19 +94,19 @@ impl<K: Cached> State<K> {
         };
         let versions = [old.as_deref(), Some(&*new)];
         self.indexes.iter_mut().for_each(|index| index.replace(&name, place, versions));
-        self.forget_unreadable(|| Key::of(&*new));
+        self.forget_unreadable(|| new.key());
         Some(Change { old, new: Some(new) })
     }
 
     /// Takes out the object of a name if its uid `is_meant`.
-    pub(super) fn remove(&mut self, name: &str, is_meant: impl Fn(&str) -> bool) -> Option<Change<K>> {
+    pub(super) fn remove(&mut self, name: &str, is_meant: impl Fn(&str) -> bool) -> Option<Change> {
         let (name, place) = self.objects.remove_entry(name)?;
         let old = place.read().clone();
-        if !is_meant(uid_of(&*old)) {
+        if !is_meant(old.uid()) {
             self.objects.insert(name, place);
             return None;
         }
-        self.indexes.iter_mut().for_each(|index| index.replace(&name, &place, [Some(&old), None]));
+        self.indexes.iter_mut().for_each(|index| index.replace(&name, &place, [Some(&*old), None]));
         Some(Change { old: Some(old), new: None })
     }
 
@@ -134,6 +117,6 @@ impl<K: Cached> State<K> {
 }
 
 /// Whether a version of an object is of this revision or a later one.
-pub(super) fn covers<K: Resource>(known: &K, revision: u64) -> bool {
-    revision > 0 && revision_of(known) >= revision
+pub(super) fn covers(known: &dyn Object, revision: u64) -> bool {
+    revision > 0 && known.revision() >= revision
 }

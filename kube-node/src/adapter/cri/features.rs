@@ -1,9 +1,9 @@
 //! What a runtime can do. One that does not know a field of the protocol skips it without a word, so nothing is assumed.
 
 use cri_client::v1;
+use kube_node_host::kernel::Version;
 
 use super::{CriRuntime, error::call};
-use crate::kernel::Version;
 use crate::seam::{Isolation, Mount};
 use crate::{Error, Result};
 
@@ -40,18 +40,18 @@ impl Features {
     pub(super) fn isolation(&self, handler: &str) -> Isolation {
         let handler = self.status.runtime_handlers.iter().find(|known| known.name == handler);
         let features = handler.and_then(|handler| handler.features).unwrap_or_default();
-        Isolation {
-            seccomp: true,
-            apparmor: true,
-            selinux: true,
-            handlers: true,
-            user_namespaces: features.user_namespaces,
-            recursive_read_only: features.recursive_read_only_mounts,
-            strict_groups: self.status.features.is_some_and(|features| features.supplemental_groups_policy),
-            image_volumes: self.image_volumes().0,
-            cgroups: None,
-            shared: true,
-        }
+        let mut isolation = Isolation::default();
+isolation.seccomp = true;
+isolation.apparmor = true;
+isolation.selinux = true;
+isolation.handlers = true;
+isolation.user_namespaces = features.user_namespaces;
+isolation.recursive_read_only = features.recursive_read_only_mounts;
+isolation.strict_groups = self.status.features.is_some_and(|features| features.supplemental_groups_policy);
+isolation.image_volumes = self.image_volumes().0;
+isolation.cgroups = None;
+isolation.shared = true;
+isolation
     }
 
     /// Refuses a mount that the runtime would make otherwise than it is meant.
@@ -113,7 +113,7 @@ mod tests {
             [[false; 4], [true; 4], [false, false, true, true]]
         );
         let image = |sub_path: &str| Mount {
-            image: Some(ImageMount { sub_path: sub_path.into(), ..ImageMount::default() }),
+            image: Some({ let mut image = ImageMount::default(); image.sub_path = sub_path.into(); image }),
             ..Mount::default()
         };
         let mounts = [

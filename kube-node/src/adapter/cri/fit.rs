@@ -1,12 +1,12 @@
 //! What runtimes want said in other words than the seam's.
 
 use cri_client::v1;
+use kube_node_host::cgroup::Hierarchies;
 
 use super::config::CgroupDriver;
 use super::error::{about, call};
 use super::{CriRuntime, cgroup, container, sandbox};
 use crate::seam::{ContainerConfig, SandboxConfig};
-use crate::shim::cgroup::Hierarchies;
 use crate::{Error, Result};
 
 impl CriRuntime {

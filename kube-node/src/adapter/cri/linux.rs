@@ -1,8 +1,8 @@
 //! Limits, namespaces and profiles in CRI's words.
 
 use cri_client::v1;
+use kube_node_host::cgroup::resources::page_size;
 
-use crate::cgroups::page_size;
 use crate::seam::{
     Capabilities, ContainerSecurity, IdRange, NamespaceMode, Namespaces, Resources, SeLinuxLabel,
     SecurityProfile,
@@ -112,14 +112,14 @@ pub(super) fn namespaces(from: &Namespaces) -> v1::NamespaceOption {
 }
 
 /// A pod's own user namespace.
-pub(super) fn user_namespace(IdRange { host_id, length }: IdRange) -> v1::UserNamespace {
+pub(super) fn user_namespace(IdRange { host_id, length, .. }: IdRange) -> v1::UserNamespace {
     let ids = vec![v1::IdMapping { host_id, container_id: 0, length }];
     v1::UserNamespace { mode: v1::NamespaceMode::Pod.into(), uids: ids.clone(), gids: ids }
 }
 
 /// An SELinux label.
 pub(super) fn selinux(from: &SeLinuxLabel) -> v1::SeLinuxOption {
-    let SeLinuxLabel { user, role, kind, level } = from.clone();
+    let SeLinuxLabel { user, role, kind, level, .. } = from.clone();
     v1::SeLinuxOption { user, role, r#type: kind, level }
 }
 

@@ -204,7 +204,9 @@ impl Runtime for CriRuntime {
 
     async fn isolation(&self, handler: &str) -> Result<Isolation> {
         let cgroups = Some(self.cgroup_driver().await?);
-        Ok(Isolation { cgroups, ..self.features().await?.isolation(handler) })
+        let mut isolation = self.features().await?.isolation(handler);
+isolation.cgroups = cgroups;
+Ok(isolation)
     }
 
     async fn handlers(&self) -> Result<Vec<String>> {

@@ -2,7 +2,9 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
-use crate::{Error, Result, files};
+use kube_node_host::files;
+
+use crate::{Error, Result};
 
 /// Upstream's, so that there is one where another kubelet was before.
 const NAME: &str = "99-kubelet.conf";

@@ -8,8 +8,9 @@ use std::{
 
 use flate2::{Compression, write::GzEncoder};
 use jiff::Timestamp;
+use kube_node_host::files::sync_parent;
 
-use crate::{Error, Result, files::sync_parent};
+use crate::{Error, Result};
 
 const COMPRESSED: &str = ".gz";
 /// What is not completely compressed yet.

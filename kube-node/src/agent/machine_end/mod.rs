@@ -82,6 +82,7 @@ impl MachineEnd {
                         self.tell(false, "Shutdown manager detected shutdown cancellation");
                         ending = None.into();
                     }
+                    Some(_) => {}
                     None => break,
                 },
                 Some(()) = &mut ending => ending = None.into(),

@@ -1,7 +1,10 @@
 //! Volumes of drivers over the life of pods and agents.
 
+
+use kube_node_seam::testing::FakeStorage;
+
 use super::*;
-use crate::{Capacity, testing::FakeStorage};
+use crate::Capacity;
 
 /// A cluster with a bound claim `data`, a driver, and a disk.
 fn cluster() -> (Cluster, Arc<FakeStorage>, tempfile::TempDir) {

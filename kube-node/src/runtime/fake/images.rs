@@ -5,13 +5,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use kube_node_seam::image_name::normalize;
 
 use super::state::State;
-use crate::{
-    Error, Result,
-    image::normalize,
-    seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth},
-};
+use crate::{Error, Result};
+use crate::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
 
 pub(super) struct FakeImages {
     pub(super) state: Arc<Mutex<State>>,

@@ -3,6 +3,8 @@
 //! Containers seem to use CPU and memory: what the pod's annotations `kwok.x-k8s.io/usage-cpu` and `kwok.x-k8s.io/usage-memory` say of each, or between
 //! 30 % and 70 % of what they ask for. So autoscaling can be tried without containers.
 //!
+//! HTTP, TCP and gRPC probes and HTTP hooks succeed without a connection, unless the script says otherwise.
+//!
 //! It keeps about two kilobytes for a pod of one container, writes no file unless a script gives log lines, and gives addresses out of the node's pod range.
 
 mod images;

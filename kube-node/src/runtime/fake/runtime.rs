@@ -22,7 +22,7 @@ use crate::{
     seam::{
         ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStats,
         ContainerStatus, DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation,
-        NodeStats, Resources, Runtime, RuntimeEvent, RuntimeEventKind, RuntimeInfo, SandboxConfig,
+        NodeStats, Probe, Resources, Runtime, RuntimeEvent, RuntimeEventKind, RuntimeInfo, SandboxConfig,
         SandboxFilter, SandboxId, SandboxState, SandboxStatus,
     },
 };
@@ -65,6 +65,11 @@ impl FakeRuntime {
     /// Ends a running container's process with this exit code.
     pub fn exit(&self, id: &ContainerId, exit_code: i32) {
         self.end(id, exit_code, reason_for(exit_code, false));
+    }
+
+    /// Ends a running container as the OOM killer does.
+    pub fn oom_kill(&self, id: &ContainerId) {
+        self.end(id, KILLED, reason_for(KILLED, true));
     }
 
     /// The [`cdi_devices`](ContainerConfig::cdi_devices) that a container was made with; none when there is no such container.
@@ -325,6 +330,22 @@ impl Runtime for FakeRuntime {
         Ok(Box::new(near))
     }
 
+    async fn probe(&self, id: &ContainerId, probe: &Probe) -> Option<Result<()>> {
+        let answer = async {
+            let started = self.state.lock().running(id)?.status.started_at.unwrap_or_default();
+            let age = Duration::try_from(self.clock.now().duration_since(started)).unwrap_or_default();
+            let script = self.state.lock().script_of(id);
+            script.answer(probe, age).await
+        };
+        Some(answer.await)
+    }
+
+    async fn logs(&self, id: &ContainerId) -> Result<Vec<String>> {
+        let mut state = self.state.lock();
+        let Some(at) = state.container(id)?.status.started_at else { return Ok(Vec::new()) };
+        Ok(state.script_of(id).logs.iter().map(|line| format!("{at:.9} stdout F {line}")).collect())
+    }
+
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {
         let lagged = || RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged };
         BroadcastStream::new(self.events.subscribe())
@@ -348,17 +369,16 @@ impl Runtime for FakeRuntime {
 
     /// All of it: what runs nothing keeps every promise about what runs.
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        Ok(Isolation {
-            seccomp: true,
-            apparmor: true,
-            handlers: true,
-            user_namespaces: true,
-            strict_groups: true,
-            selinux: true,
-            recursive_read_only: true,
-            image_volumes: true,
-            ..Isolation::default()
-        })
+        let mut isolation = Isolation::default();
+isolation.seccomp = true;
+isolation.apparmor = true;
+isolation.handlers = true;
+isolation.user_namespaces = true;
+isolation.strict_groups = true;
+isolation.selinux = true;
+isolation.recursive_read_only = true;
+isolation.image_volumes = true;
+Ok(isolation)
     }
 
     fn knows_cdi(&self) -> bool {

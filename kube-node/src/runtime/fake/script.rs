@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::seam::ExecOutput;
+use crate::seam::{ExecOutput, Probe};
+use crate::{Error, Result};
 
 /// What containers of an image do; `Default` runs until stopped and ends with code 0 at once when told to.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -21,6 +22,12 @@ pub struct Script {
     pub start_error: Option<String>,
     /// Makes `pull` fail with this text.
     pub pull_error: Option<String>,
+    /// How long after its start it listens; until then HTTP, TCP and gRPC probes fail with `connection refused`.
+    pub listens_after: Duration,
+    /// How long after its start it hangs, so that those probes time out; `None`: never.
+    pub hangs_after: Option<Duration>,
+    /// The status codes of HTTP probes and hooks by path; any other path answers 200.
+    pub http: BTreeMap<String, u16>,
     /// What commands answer that are executed in it.
     pub exec: ExecOutput,
     /// What these commands answer instead.
@@ -37,6 +44,21 @@ pub struct Command {
 }
 
 impl Script {
+    /// The answer to a probe of a container that has run for `age`.
+    pub(super) async fn answer(&self, probe: &Probe, age: Duration) -> Result<()> {
+        if age < self.listens_after {
+            return Err(Error::Failed("connect: connection refused".to_owned()));
+        }
+        if self.hangs_after.is_some_and(|after| age >= after) {
+            std::future::pending::<()>().await;
+        }
+        let Probe::Http { path, .. } = probe else { return Ok(()) };
+        match self.http.get(path) {
+            None | Some(200..=399) => Ok(()),
+            Some(code) => Err(Error::Failed(format!("HTTP probe failed with statuscode: {code}"))),
+        }
+    }
+
     pub(super) fn command(&self, words: &[String]) -> Command {
         let other = || Command { output: self.exec.clone(), takes: Duration::ZERO };
         self.commands.get(words).cloned().unwrap_or_else(other)

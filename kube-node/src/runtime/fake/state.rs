@@ -128,7 +128,7 @@ impl State {
         }
         let pod_uid = box_status.pod.uid.clone();
         let id = ContainerId(self.id());
-        let log_path = match config.log_path.as_os_str().is_empty() {
+        let log_path = match config.log_path.as_os_str().is_empty() || sandbox_config.log_dir.as_os_str().is_empty() {
             true => Default::default(),
             false => sandbox_config.log_dir.join(&config.log_path),
         };
@@ -223,11 +223,11 @@ impl State {
         let running = self.containers.values().filter(|c| c.status.state == ContainerState::Running);
         let (cpu, memory) =
             running.fold((0, 0), |(cpu, memory), c| (cpu + c.cpu_nanos(now), memory + c.load.memory));
-        NodeStats {
-            at: now,
-            cpu_nanos: Load::IDLE.cpu_nanos(self.since, now) + self.spent + cpu,
-            memory_working_set: Load::IDLE.memory + memory,
-        }
+        let mut stats = NodeStats::default();
+stats.at = now;
+stats.cpu_nanos = Load::IDLE.cpu_nanos(self.since, now) + self.spent + cpu;
+stats.memory_working_set = Load::IDLE.memory + memory;
+stats
     }
 
     pub(super) fn script_of(&self, id: &ContainerId) -> Script {

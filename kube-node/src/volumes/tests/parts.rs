@@ -6,8 +6,10 @@ use std::{
     path::Path,
 };
 
+use kube_node_host::folder::Folder;
+
 use super::{swap::Swap, *};
-use crate::volumes::{folder::Folder, subpath};
+use crate::volumes::subpath;
 
 /// A pod with one empty directory, `e`.
 async fn with_empty_dir(node: &Node) -> (VolumeManager, Pod, Mounted) {

@@ -4,12 +4,10 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use tokio::sync::Semaphore;
+use kube_node_seam::testing::FakeStorage;
 
 use super::*;
-use crate::{
-    seam::{PublishVolume, StageVolume, VolumeRef, VolumeStats},
-    testing::FakeStorage,
-};
+use crate::seam::{PublishVolume, StageVolume, VolumeRef, VolumeStats};
 
 impl Node {
     pub(super) fn driver(&self) -> Arc<FakeStorage> {

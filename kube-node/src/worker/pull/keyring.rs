@@ -13,8 +13,9 @@ use base64::{
 use glob::Pattern;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Map, Value};
+use kube_node_seam::image_name::normalize;
 
-use crate::{image::normalize, seam::RegistryAuth};
+use crate::seam::RegistryAuth;
 
 /// Docker Hub's first address, under which its clients still keep its credentials.
 const OLD_HUB: &str = "index.docker.io";

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::Api;
+use kube_node_seam::image_name::{normalize, repository};
 
 use super::keyring;
 use crate::image::provider::{Account, Plugin, TokenAttributes};
-use crate::image::{normalize, repository};
 use crate::pod::spec::{pod_ref, spec_of};
 use crate::seam::RegistryAuth;
 use crate::worker::ops::Subject;

@@ -53,7 +53,7 @@ async fn credentials_are_tried_until_some_are_taken() {
 async fn a_long_pull_reports_less_and_less_often() {
     let pull = async {
         for done in 0..30 {
-            crate::image::progress::pretend(done * 1_000_000, 30_000_000);
+            kube_node_seam::progress::pretend(done * 1_000_000, 30_000_000);
             tokio::time::sleep(Duration::from_millis(1100)).await;
         }
     };

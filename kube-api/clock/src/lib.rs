@@ -1,0 +1,11 @@
+//! Wall-clock time that follows tokio's clock, so that a test that pauses time moves every timestamp of a cluster.
+//!
+//! `kube-api`, `kube-ctrl-informer` and `kube-node` re-export [`Clock`].
+
+mod clock;
+
+pub use clock::Clock;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,0 +1,42 @@
+//! Printer columns of definitions.
+
+use std::borrow::Cow;
+
+use serde_json::{Value, json};
+use kube_api_schema::object::text;
+
+use super::definition::items;
+use super::path::Path;
+use crate::table::{Column, Printer};
+
+pub(super) const TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
+pub(super) const FORMATS: [&str; 8] =
+    ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
+
+/// How objects of a version are printed.
+pub(super) fn printer(version: &Value) -> Printer {
+    let age = [json!({
+        "name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp",
+        "description": "CreationTimestamp is a timestamp representing the server time when this object was created.",
+    })];
+    let columns = items(version, "/additionalPrinterColumns");
+    let columns = if columns.is_empty() { &age } else { columns };
+    Printer::defined(columns.iter().filter_map(column))
+}
+
+fn column(column: &Value) -> Option<(Column, Path)> {
+    let known = |names: &[&'static str], name: &str| names.iter().copied().find(|known| *known == name);
+    let place = text(column, "/jsonPath");
+    let description = match text(column, "/description") {
+        "" => format!("Custom resource definition column (in JSONPath format): {place}"),
+        given => given.to_owned(),
+    };
+    let described = Column {
+        name: Cow::Owned(text(column, "/name").to_owned()),
+        ty: known(&TYPES, text(column, "/type"))?,
+        format: known(&FORMATS, text(column, "/format")).unwrap_or_default(),
+        description: Cow::Owned(description),
+        priority: column["priority"].as_i64().and_then(|p| i32::try_from(p).ok()).unwrap_or_default(),
+    };
+    Some((described, Path::parse(place)?))
+}

@@ -1,0 +1,170 @@
+//! Formats of texts. What upstream does not know is not checked.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::LazyLock;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use regex::Regex;
+use kube_api_schema::names;
+
+
+/// Formats that a regular expression describes.
+const PATTERNS: &[(&str, &str)] = &[
+    ("bsonobjectid", "^[0-9a-fA-F]{24}$"),
+    (
+        "creditcard",
+        r"^(?:4[0-9]{12}(?:[0-9]{3})?|5[1-5][0-9]{14}|6(?:011|5[0-9][0-9])[0-9]{12}|3[47][0-9]{13}|3(?:0[0-5]|[68][0-9])[0-9]{11}|(?:2131|1800|35[0-9]{3})[0-9]{11})$",
+    ),
+    (
+        "duration",
+        r"(?i)[0-9]\s*(ns|nano\w*|us|µs|micro\w*|ms|milli\w*|s|sec\w*|m|min\w*|h|hr|hour\w*|d|day\w*|w|wk|week\w*)($|[^a-zµ])|^[-+]?0$",
+    ),
+    ("email", r#"^([^<>@,;:\\"\s]+|"[^"]+")@[^<>@,;:\\"\s]+$|^.*<[^<>@\s]+@[^<>@\s]+>$"#),
+    ("hexcolor", "^#?([0-9a-fA-F]{3}|[0-9a-fA-F]{6})$"),
+    ("mac", "^([0-9a-fA-F]{2}([:-][0-9a-fA-F]{2}){5,7}|([0-9a-fA-F]{4}[.]){2,3}[0-9a-fA-F]{4})$"),
+    (
+        "rgbcolor",
+        r"^rgb\(\s*([0-9]|[1-9][0-9]|1[0-9]{2}|2[0-4][0-9]|25[0-5])\s*,\s*([0-9]|[1-9][0-9]|1[0-9]{2}|2[0-4][0-9]|25[0-5])\s*,\s*([0-9]|[1-9][0-9]|1[0-9]{2}|2[0-4][0-9]|25[0-5])\s*\)$",
+    ),
+    ("ssn", "^[0-9]{3}[- ]?[0-9]{2}[- ]?[0-9]{4}$"),
+    ("uuid", "(?i)^[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}$"),
+    ("uuid3", "(?i)^[0-9a-f]{8}-?[0-9a-f]{4}-?3[0-9a-f]{3}-?[0-9a-f]{4}-?[0-9a-f]{12}$"),
+    ("uuid4", "(?i)^[0-9a-f]{8}-?[0-9a-f]{4}-?4[0-9a-f]{3}-?[89ab][0-9a-f]{3}-?[0-9a-f]{12}$"),
+    ("uuid5", "(?i)^[0-9a-f]{8}-?[0-9a-f]{4}-?5[0-9a-f]{3}-?[89ab][0-9a-f]{3}-?[0-9a-f]{12}$"),
+];
+
+const OTHERS: [&str; 15] = [
+    "byte",
+    "cidr",
+    "date",
+    "datetime",
+    "hostname",
+    "ipv4",
+    "ipv6",
+    "isbn",
+    "isbn10",
+    "isbn13",
+    "k8slongname",
+    "k8sshortname",
+    "password",
+    "uri",
+    "",
+];
+
+/// Dashes in names of formats mean nothing.
+fn normal(format: &str) -> String {
+    format.replace('-', "")
+}
+
+/// Whether values are compared with it.
+pub(in crate::crd) fn is_known(format: &str) -> bool {
+    let format = normal(format);
+    OTHERS.contains(&format.as_str()) || PATTERNS.iter().any(|(name, _)| *name == format)
+}
+
+fn matches(format: &str, text: &str) -> bool {
+    static COMPILED: LazyLock<Vec<(&str, Option<Regex>)>> =
+        LazyLock::new(|| PATTERNS.iter().map(|(name, pattern)| (*name, Regex::new(pattern).ok())).collect());
+    let known = COMPILED.iter().find(|(name, _)| *name == format);
+    known.and_then(|(_, regex)| regex.as_ref()).is_none_or(|regex| regex.is_match(text))
+}
+
+/// Whether a text is in a format.
+pub(super) fn fits(format: &str, text: &str) -> bool {
+    let digits: String = text.chars().filter(|c| !matches!(c, '-' | ' ')).collect();
+    match normal(format).as_str() {
+        "" | "password" => true,
+        "byte" => !text.is_empty() && STANDARD.decode(text).is_ok(),
+        "cidr" => text.split_once('/').is_some_and(|(address, length)| is_range(address, length)),
+        "date" => text.len() == 10 && text.parse::<jiff::civil::Date>().is_ok(),
+        "datetime" => is_time(text),
+        "ipv4" => text.parse::<Ipv4Addr>().is_ok(),
+        "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
+        "isbn" => is_isbn10(&digits) || is_isbn13(&digits),
+        "isbn10" => is_isbn10(&digits),
+        "isbn13" => is_isbn13(&digits),
+        "k8slongname" => names::dns1123_subdomain(text).is_empty(),
+        "k8sshortname" => names::dns1123_label(text).is_empty(),
+        "uri" => text.starts_with('/') || text.parse::<http::Uri>().is_ok_and(|uri| uri.scheme().is_some()),
+        "hostname" => is_host(text),
+        "creditcard" => matches("creditcard", &digits),
+        other => matches(other, text),
+    }
+}
+
+fn is_range(address: &str, length: &str) -> bool {
+    let bits = address.parse::<IpAddr>().map(|address| if address.is_ipv4() { 32 } else { 128 });
+    bits.is_ok_and(|bits| length.parse::<u8>().is_ok_and(|length| length <= bits))
+}
+
+/// Labels of letters, digits, symbols and dashes; the last of several has letters alone.
+fn is_host(text: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || (!c.is_ascii() && !c.is_whitespace());
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.starts_with(is_plain)
+            && label.ends_with(is_plain)
+            && label.chars().all(|c| c == '-' || is_plain(c))
+    };
+    let is_last = |label: &str| label.len() >= 2 && label.chars().all(char::is_alphabetic);
+    text.len() <= 255
+        && text.split('.').all(is_label)
+        && text.rsplit_once('.').is_none_or(|(_, last)| is_last(last))
+}
+
+/// A date and a time with a zone.
+fn is_time(text: &str) -> bool {
+    let text = text.to_ascii_uppercase();
+    text.contains('T') && text.parse::<jiff::Timestamp>().is_ok()
+}
+
+fn is_isbn10(digits: &str) -> bool {
+    let value = |(at, c): (usize, char)| match c {
+        'X' if at == 9 => Some(10),
+        c => c.to_digit(10),
+    };
+    let sum = (1..).zip(digits.chars().enumerate()).map(|(weight, digit)| Some(weight * value(digit)?));
+    digits.len() == 10 && sum.sum::<Option<u32>>().is_some_and(|sum| sum % 11 == 0)
+}
+
+fn is_isbn13(digits: &str) -> bool {
+    let weights = [1, 3].into_iter().cycle();
+    let sum = weights.zip(digits.chars()).map(|(weight, c)| Some(weight * c.to_digit(10)?));
+    digits.len() == 13 && sum.sum::<Option<u32>>().is_some_and(|sum| sum % 10 == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_are_in_their_format_or_not() {
+        for (format, right, wrong) in [
+            ("date-time", "2024-01-02T03:04:05.1Z", "2024-01-02"),
+            ("date", "2024-01-02", "2024-13-02"),
+            ("duration", "1h30m", "soon"),
+            ("duration", "5 min", ""),
+            ("ipv4", "10.0.0.1", "10.0.0"),
+            ("ipv6", "fd00::1", "10.0.0.1"),
+            ("cidr", "10.0.0.0/8", "10.0.0.0/33"),
+            ("uri", "https://a.b/c", "a b"),
+            ("email", "a@b.c", "a"),
+            ("hostname", "a-b.example.com", "-a"),
+            ("mac", "00:11:22:33:44:55", "00:11"),
+            ("uuid", "123e4567-e89b-12d3-a456-426614174000", "123"),
+            ("byte", "aGk=", "a"),
+            ("isbn", "0321751043", "0321751044"),
+            ("isbn", "978-0321751041", "978"),
+            ("hexcolor", "#FFF", "#GGG"),
+            ("k8s-short-name", "a-b", "A"),
+            ("int-or-string", "anything", ""),
+        ] {
+            assert!(fits(format, right), "{format} {right}");
+            assert_eq!(fits(format, wrong), !is_known(format), "{format} {wrong}");
+        }
+        for (name, pattern) in PATTERNS {
+            assert!(Regex::new(pattern).is_ok(), "{name}");
+        }
+    }
+}

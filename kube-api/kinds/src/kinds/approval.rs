@@ -1,0 +1,20 @@
+//! `certificatesigningrequests/approval`: somebody decides whether a certificate is signed.
+
+use serde_json::Value;
+use kube_api_schema::object::field_mut;
+
+use super::Kind;
+
+/// The old request with the conditions of the new one; its metadata may change, too.
+pub(super) fn prepare(kind: &Kind, new: &mut Value, old: &Value) {
+    let conditions = new.get_mut("status").and_then(|status| status.get_mut("conditions")).map(Value::take);
+    kind.prepare_status_update(new, old);
+    let mut status = old.get("status").cloned().unwrap_or_default();
+    if let Value::Object(map) = &mut status {
+        map.remove("conditions");
+    }
+    if let Some(conditions) = conditions.filter(|conditions| !conditions.is_null()) {
+        kube_api_schema::object::map_mut(&mut status).insert("conditions".to_owned(), conditions);
+    }
+    *field_mut(new, "status") = std::mem::take(kube_api_schema::object::map_mut(&mut status));
+}

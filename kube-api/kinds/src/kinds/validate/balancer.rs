@@ -1,0 +1,79 @@
+//! Where a load balancer of a service or an ingress listens.
+
+use super::check::Check::{Forbidden, Format, Known, Like, Must, When};
+use super::{Check, Line, formats, has, names};
+use crate::kinds::needs;
+
+pub(super) const SERVICE: &[Line] = &[
+    ("", When(|service| needs::balancer(&service["spec"]), INGRESS)),
+    ("", When(|service| !needs::balancer(&service["spec"]), &[("status.loadBalancer.ingress", UNBALANCED)])),
+];
+const UNBALANCED: Check = Forbidden("may only be used when `spec.type` is 'LoadBalancer'");
+
+pub(super) const INGRESS: &[Line] = &[("status.loadBalancer.ingress[]", Like(PLACE))];
+
+const PLACE: &[Line] = &[
+    ("ip", Format(formats::ip)),
+    ("", When(|place| has(place, "ip"), &[("ipMode", Known(&["Proxy", "VIP"]))])),
+    (
+        "",
+        When(
+            |place| !has(place, "ip"),
+            &[("ipMode", Forbidden("may not be specified when `ip` is not set"))],
+        ),
+    ),
+    ("hostname", Format(names::dns1123_subdomain)),
+    (
+        "hostname",
+        Must(
+            |name| name.as_str().and_then(formats::address).is_none(),
+            "must be a DNS name, not an IP address",
+        ),
+    ),
+];
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use kube_api_schema::field::FieldError;
+    use crate::kinds::validate::tables::Table;
+
+    fn status_update(new: &Value, old: &Value) -> Vec<FieldError> {
+        Table::builtin("", "Service").status(new, old)
+    }
+
+    fn service(ty: &str, ingress: &[Value]) -> Value {
+        json!({"spec": {"type": ty}, "status": {"loadBalancer": {"ingress": ingress}}})
+    }
+
+    #[test]
+    fn a_balancer_listens_at_an_address_or_a_name() {
+        let cases = [
+            (json!({"ip": "10.0.0.1", "ipMode": "VIP"}), ""),
+            (json!({"hostname": "a.b"}), ""),
+            (json!({"ip": "a"}), "[0].ip: Invalid value: \"a\": must be a valid IP address"),
+            (json!({"ip": "10.0.0.1", "ipMode": "x"}), "[0].ipMode: Unsupported value: \"x\""),
+            (json!({"ipMode": "VIP"}), "[0].ipMode: Forbidden: may not be specified when `ip` is not set"),
+            (
+                json!({"hostname": "10.0.0.1"}),
+                "[0].hostname: Invalid value: \"10.0.0.1\": must be a DNS name",
+            ),
+        ];
+        let none = service("LoadBalancer", &[]);
+        for (ingress, expected) in cases {
+            let new = service("LoadBalancer", std::slice::from_ref(&ingress));
+            let found = status_update(&new, &none).first().map(ToString::to_string).unwrap_or_default();
+            let expected =
+                if expected.is_empty() { "" } else { &format!("status.loadBalancer.ingress{expected}") };
+            assert!(
+                found.starts_with(expected) && found.is_empty() == expected.is_empty(),
+                "{ingress}: {found}"
+            );
+            let later = service("LoadBalancer", &[json!({"hostname": "c"}), ingress]);
+            assert!(status_update(&later, &new).is_empty(), "what was stored stays");
+        }
+        let found = status_update(&service("NodePort", &[json!({"ip": "10.0.0.1"})]), &none);
+        assert!(found[0].to_string().starts_with("status.loadBalancer.ingress: Forbidden: "), "{found:?}");
+    }
+}

@@ -1,0 +1,271 @@
+//! Kinds that extend the server, or say how it serves.
+
+use serde_json::{Value, json};
+
+use crate::kinds::Kinds;
+
+/// The complaints about an object of a kind in its first version, after defaulting.
+#[track_caller]
+fn check(group: &str, plural: &str, name: &str, mut object: Value, expected: &[&str]) {
+    let version = if plural.starts_with("mutatingadmission") { "v1beta1" } else { "v1" };
+    let kind = Kinds::builtin().find(group, version, plural).unwrap();
+    object["metadata"] = json!({"name": name});
+    kind.schema.check(&mut object, &[], kube_api_schema::schema::FieldValidation::Strict).unwrap();
+    kind.default(&mut object);
+    let found: Vec<_> = kind.strategy.validate(&object).iter().map(ToString::to_string).collect();
+    assert_eq!(found.len(), expected.len(), "{found:#?}");
+    for (found, expected) in found.iter().zip(expected) {
+        assert!(found.starts_with(expected), "{found}\n{expected}");
+    }
+}
+
+const REGISTRATION: &str = "admissionregistration.k8s.io";
+
+fn webhook(edit: impl Fn(&mut Value)) -> Value {
+    let rule =
+        json!({"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]});
+    let mut webhook = json!({
+        "name": "a.b.c", "sideEffects": "None", "admissionReviewVersions": ["v1"], "rules": [rule],
+        "clientConfig": {"service": {"name": "s", "namespace": "n", "path": "/a/b"}},
+    });
+    edit(&mut webhook);
+    json!({"webhooks": [webhook]})
+}
+
+#[test]
+fn webhooks_say_what_they_are_about_and_where_they_are() {
+    let check = |edit: fn(&mut Value), expected: &[&str]| {
+        for plural in ["mutatingwebhookconfigurations", "validatingwebhookconfigurations"] {
+            check(REGISTRATION, plural, "w", webhook(edit), expected);
+        }
+    };
+    check(|_| (), &[]);
+    check(
+        |w| w["name"] = "a.b".into(),
+        &["webhooks[0].name: Invalid value: \"a.b\": should be a domain with at least three"],
+    );
+    check(
+        |w| w["sideEffects"] = "Some".into(),
+        &[
+            "webhooks[0].sideEffects: Unsupported value: \"Some\": supported values: \"None\", \"NoneOnDryRun\"",
+        ],
+    );
+    check(
+        |w| w["clientConfig"] = json!({"url": "http://u@h?x"}),
+        &[
+            "webhooks[0].clientConfig.url: Invalid value: \"http\": 'https' is the only allowed URL scheme; desired format",
+            "webhooks[0].clientConfig.url: Invalid value: \"u\": user information is not permitted in the URL",
+            "webhooks[0].clientConfig.url: Invalid value: \"x\": query parameters are not permitted in the URL",
+        ],
+    );
+    check(
+        |w| w["clientConfig"]["url"] = "https://h".into(),
+        &["webhooks[0].clientConfig: Required value: exactly one of url or service is required"],
+    );
+    check(
+        |w| w["admissionReviewVersions"] = json!(["v2", "v2"]),
+        &[
+            "webhooks[0].admissionReviewVersions[1]: Invalid value: \"v2\": duplicate version",
+            "webhooks[0].admissionReviewVersions: Invalid value: [\"v2\",\"v2\"]: must include at least one of v1, v1beta1",
+        ],
+    );
+    check(
+        |w| w["rules"][0]["resources"] = json!(["pods/*", "pods/status", "*/*"]),
+        &[
+            "webhooks[0].rules[0].resources[1]: Invalid value: \"pods/status\": if 'pods/*' is present, must not specify pods/status",
+            "webhooks[0].rules[0].resources: Invalid value: [\"pods/*\",\"pods/status\",\"*/*\"]: if '*/*' is present",
+        ],
+    );
+    check(
+        |w| w["matchConditions"] = json!([{"name": "", "expression": " "}]),
+        &[
+            "webhooks[0].matchConditions[0].expression: Required value",
+            "webhooks[0].matchConditions[0].name: Required value",
+        ],
+    );
+}
+
+#[test]
+fn policies_have_something_to_say() {
+    let rule = json!({"operations": ["DELETE"], "apiGroups": ["apps"], "apiVersions": ["v1"], "resources": ["deployments"]});
+    let constraints = json!({"resourceRules": [rule]});
+    let policy = |spec: Value| json!({"spec": spec});
+    let good = json!({"matchConstraints": constraints, "validations": [{"expression": "true"}]});
+    check(REGISTRATION, "validatingadmissionpolicies", "p", policy(good.clone()), &[]);
+    let mut bad = good.clone();
+    bad["variables"] = json!([{"name": "in", "expression": "1"}]);
+    bad["validations"] = json!([{"expression": "", "message": "a\nb", "reason": "Why"}]);
+    check(
+        REGISTRATION,
+        "validatingadmissionpolicies",
+        "p",
+        policy(bad),
+        &[
+            "spec.variables[0].name: Invalid value: \"in\": must be a valid CEL identifier",
+            "spec.validations[0].expression: Required value: expression is not specified",
+            "spec.validations[0].message: Invalid value: \"a\\nb\": must not contain line breaks",
+            "spec.validations[0].reason: Unsupported value: \"Why\"",
+        ],
+    );
+    check(
+        REGISTRATION,
+        "validatingadmissionpolicies",
+        "p",
+        policy(json!({})),
+        &[
+            "spec.matchConstraints: Required value",
+            "spec.validations: Required value: validations or auditAnnotations must contain at least one item",
+            "spec.auditAnnotations: Required value: validations or auditAnnotations must contain at least one item",
+        ],
+    );
+    let mutation = json!({"patchType": "JSONPatch", "applyConfiguration": {"expression": "x"}});
+    let mutating =
+        json!({"matchConstraints": constraints, "mutations": [mutation], "reinvocationPolicy": "Never"});
+    check(
+        REGISTRATION,
+        "mutatingadmissionpolicies",
+        "p",
+        policy(mutating),
+        &[
+            "spec.matchConstraints.resourceRules.operations: Unsupported value: \"DELETE\"",
+            "spec.mutations[0].applyConfiguration: Invalid value: \"{applyConfiguration}\": must not be specified when patchType is JSONPatch",
+            "spec.mutations[0].jsonPatch: Required value: must be specified when patchType is JSONPatch",
+        ],
+    );
+    let binding = json!({"policyName": "p", "paramRef": {"name": "a", "selector": {}}, "validationActions": ["Deny", "Warn"]});
+    check(
+        REGISTRATION,
+        "validatingadmissionpolicybindings",
+        "b",
+        policy(binding),
+        &[
+            "spec.paramRef.name: Forbidden: name and selector are mutually exclusive",
+            "spec.paramRef.selector: Forbidden: name and selector are mutually exclusive",
+            "spec.paramRef.parameterNotFoundAction: Required value",
+            "spec.validationActions: Invalid value: [\"Deny\",\"Warn\"]: must not contain both Deny and Warn",
+        ],
+    );
+}
+
+#[test]
+fn requests_are_put_in_order_by_sensible_rules() {
+    const GROUP: &str = "flowcontrol.apiserver.k8s.io";
+    let all = json!({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"]});
+    let schema = |subject: Value, rule: Value| {
+        let rules = json!([{"subjects": [subject], "resourceRules": [rule]}]);
+        json!({"spec": {"priorityLevelConfiguration": {"name": "l"}, "rules": rules}})
+    };
+    let group = json!({"kind": "Group", "group": {"name": "g"}});
+    check(GROUP, "flowschemas", "s", schema(group.clone(), all.clone()), &[]);
+    check(
+        GROUP,
+        "flowschemas",
+        "s",
+        schema(json!({"kind": "User", "group": {"name": "g"}}), all.clone()),
+        &[
+            "spec.rules[0].subjects[0].group: Forbidden: group is forbidden when subject kind is not 'Group'",
+            "spec.rules[0].subjects[0].user: Required value: user is required when subject kind is 'User'",
+        ],
+    );
+    let mut some = all;
+    some["verbs"] = json!(["get", "look"]);
+    some["namespaces"] = json!([]);
+    check(
+        GROUP,
+        "flowschemas",
+        "s",
+        schema(group, some),
+        &[
+            "spec.rules[0].resourceRules[0].verbs: Unsupported value: [\"get\",\"look\"]: supported values: \"create\"",
+            "spec.rules[0].resourceRules[0].namespaces: Required value: resource rules that are not cluster scoped",
+        ],
+    );
+}
+
+#[test]
+fn a_priority_level_can_hold_the_hands_that_it_deals() {
+    const GROUP: &str = "flowcontrol.apiserver.k8s.io";
+    let level = |queuing: Value| json!({"spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Queue", "queuing": queuing}}}});
+    check(GROUP, "prioritylevelconfigurations", "l", level(json!({})), &[]);
+    check(
+        GROUP,
+        "prioritylevelconfigurations",
+        "l",
+        level(json!({"queues": 4})),
+        &[
+            "spec.limited.limitResponse.queuing.handSize: Invalid value: 8: should not be greater than queues (4)",
+        ],
+    );
+    check(
+        GROUP,
+        "prioritylevelconfigurations",
+        "l",
+        level(json!({"queues": 1_000_000})),
+        &[
+            "spec.limited.limitResponse.queuing.handSize: Invalid value: 8: required entropy bits of deckSize 1000000 and handSize 8 should not be greater than 60",
+        ],
+    );
+    check(
+        GROUP,
+        "prioritylevelconfigurations",
+        "exempt",
+        json!({"spec": {"type": "Limited"}}),
+        &[
+            "spec.type: Invalid value: \"Limited\": must be 'Exempt' if and only if `name` is 'exempt'",
+            "spec.limited: Required value: must not be empty when type is Limited",
+        ],
+    );
+}
+
+#[test]
+fn addresses_and_their_ranges_are_written_in_one_way() {
+    const GROUP: &str = "networking.k8s.io";
+    let address = json!({"spec": {"parentRef": {"resource": "services", "namespace": "n", "name": "s"}}});
+    for (name, expected) in [
+        ("10.0.0.1", &[][..]),
+        ("fd00::1", &[]),
+        ("10.0.0.01", &["metadata.name: Invalid value: \"10.0.0.01\": must not have leading 0s"]),
+        ("FD00::1", &["metadata.name: Invalid value: \"FD00::1\": must be in canonical form (\"fd00::1\")"]),
+        ("a", &["metadata.name: Invalid value: \"a\": must be a valid IP address"]),
+    ] {
+        check(GROUP, "ipaddresses", name, address.clone(), expected);
+    }
+    for (ranges, expected) in [
+        (json!(["10.0.0.0/8", "fd00::/64"]), &[][..]),
+        (json!([]), &["spec.cidrs: Required value: at least one CIDR required"]),
+        (
+            json!(["10.1.0.0/8"]),
+            &[
+                "spec.cidrs[0]: Invalid value: \"10.1.0.0/8\": must not have bits set beyond the prefix length",
+            ],
+        ),
+        (
+            json!(["10.0.0.0/8", "11.0.0.0/8"]),
+            &["spec.cidrs: Invalid value: [\"10.0.0.0/8\",\"11.0.0.0/8\"]: may specify no more than one IP"],
+        ),
+    ] {
+        check(GROUP, "servicecidrs", "c", json!({"spec": {"cidrs": ranges}}), expected);
+    }
+}
+
+#[test]
+fn servers_behind_this_one_are_named_after_what_they_serve() {
+    const GROUP: &str = "apiregistration.k8s.io";
+    let service = |spec: Value| {
+        let mut object = json!({"spec": {"group": "a.b", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}});
+        object["spec"].as_object_mut().unwrap().extend(spec.as_object().unwrap().clone());
+        object
+    };
+    check(GROUP, "apiservices", "v1.a.b", service(json!({"service": {"name": "s", "namespace": "n"}})), &[]);
+    check(
+        GROUP,
+        "apiservices",
+        "v2.a.b",
+        service(json!({"versionPriority": 0, "insecureSkipTLSVerify": true})),
+        &[
+            "metadata.name: Invalid value: \"v2.a.b\": must be `spec.version+\".\"+spec.group`: \"v1.a.b\"",
+            "spec.versionPriority: Invalid value: 0: must be positive and less than 1000",
+            "spec.insecureSkipTLSVerify: Invalid value: true: local APIServices may not have insecureSkipTLSVerify",
+        ],
+    );
+}

@@ -1,0 +1,179 @@
+//! A cluster's certificates: one authority, the identities it signs, the key of service account tokens, and kubeconfigs.
+//!
+//! Everything is kept in one folder under the names that `kubeadm` gives it (`ca.crt`, `ca.key`, `sa.key`, `apiserver.crt`, …), so that
+//! separate processes find the same identities. What is missing, or about to expire, is made anew; the authority never is, since
+//! nobody who trusts the old one would trust another. Without `ca.key` (kept elsewhere, or lost) the identities that there are go on
+//! working, and only one that has to be signed fails. Keys are ECDSA P-256, readable by their owner alone, and written whole or not at all.
+//!
+//! ```
+//! use kube_api_pki::pki::{Pki, Subject};
+//!
+//! # fn main() -> Result<(), kube_api_pki::pki::PkiError> {
+//! # let dir = tempfile::tempdir().unwrap();
+//! let pki = Pki::open(dir.path(), "2026-01-01T00:00:00Z".parse().unwrap())?;
+//! let admin = pki.client("admin", &Subject::new("kubernetes-admin").organization("system:masters"))?;
+//! let kubeconfig = kube_api_pki::pki::kubeconfig("https://127.0.0.1:6443", pki.ca_pem(), &admin, "kubernetes-admin");
+//! assert!(kubeconfig.contains("https://127.0.0.1:6443"));
+//! # Ok(())
+//! # }
+//! ```
+
+mod authority;
+mod files;
+mod kubeconfig;
+mod merge;
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+
+use authority::Authority;
+pub use authority::{Identity, Subject};
+pub use kubeconfig::kubeconfig;
+pub use merge::{KubeconfigError, merge_kubeconfig};
+
+/// Why an identity could not be had.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum PkiError {
+    /// A file could not be read or written.
+    #[error("{path}")]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// What the system said.
+        source: std::io::Error,
+    },
+    /// A file does not hold what its name says; remove it to have it made anew.
+    #[error("{path} is not {wanted}")]
+    Malformed {
+        /// The file.
+        path: PathBuf,
+        /// What it should be.
+        wanted: &'static str,
+    },
+    /// A certificate has to be signed, and the authority's key is not there.
+    #[error(
+        "{path} is missing, so that no certificate can be signed for {name:?}: put it back, or remove the whole folder to start with a new authority"
+    )]
+    #[non_exhaustive]
+    NoKey {
+        /// Where the key belongs.
+        path: PathBuf,
+        /// The common name.
+        name: String,
+    },
+    /// A certificate could not be made from these names.
+    #[error("can't sign a certificate for {name:?}")]
+    Sign {
+        /// The common name.
+        name: String,
+        /// What the library said.
+        source: rcgen::Error,
+    },
+}
+
+/// The authority's common name.
+const AUTHORITY: &str = "kubernetes";
+
+/// The identities of one cluster, in a folder.
+#[derive(Debug)]
+pub struct Pki {
+    dir: PathBuf,
+    authority: Authority,
+    service_account_key: String,
+    now: Timestamp,
+}
+
+impl Pki {
+    /// Opens the folder `dir`, making it with a new authority if it is empty. `now` decides what has expired.
+    ///
+    /// # Errors
+    /// [`PkiError`], naming the file.
+    pub fn open(dir: impl Into<PathBuf>, now: Timestamp) -> Result<Self, PkiError> {
+        let dir = dir.into();
+        files::make_dir(&dir)?;
+        let authority = authority(&dir, now)?;
+        let service_account_key = match files::read(&dir.join("sa.key"))? {
+            Some(key) => key,
+            None => {
+                let key = authority::generate_key("service-accounts")?;
+                files::write_secret(&dir.join("sa.key"), &key)?;
+                key
+            }
+        };
+        Ok(Self { dir, authority, service_account_key, now })
+    }
+
+    /// The folder.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The authority's certificate, PEM.
+    pub fn ca_pem(&self) -> &str {
+        self.authority.cert_pem()
+    }
+
+    /// The private key that signs service account tokens: P-256, PKCS#8, PEM.
+    pub fn service_account_key(&self) -> &str {
+        &self.service_account_key
+    }
+
+    /// The client identity kept as `NAME.crt` and `NAME.key`.
+    ///
+    /// # Errors
+    /// [`PkiError`], naming the file or the subject.
+    pub fn client(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
+        self.identity(name, subject)
+    }
+
+    /// The serving identity kept as `NAME.crt` and `NAME.key`, valid for these DNS names and addresses.
+    ///
+    /// # Errors
+    /// [`PkiError`], naming the file or the subject.
+    pub fn server(
+        &self,
+        name: &str,
+        common_name: &str,
+        dns: &[&str],
+        ips: &[IpAddr],
+    ) -> Result<Identity, PkiError> {
+        self.identity(name, &Subject::new(common_name).serving(dns, ips))
+    }
+
+    fn identity(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
+        if let Some(identity) = files::read_pair(&self.dir, name)?
+            && self.authority.vouches_for(&identity, subject, self.now)
+        {
+            return Ok(identity);
+        }
+        let no_key = || PkiError::NoKey { path: self.dir.join("ca.key"), name: subject.common_name().into() };
+        let identity = self.authority.sign(subject, self.now).ok_or_else(no_key)??;
+        files::write_pair(&self.dir, name, &identity)?;
+        Ok(identity)
+    }
+}
+
+/// The authority in a folder. A new one is made only where there is no trace of another: whoever trusts that one would be locked out.
+fn authority(dir: &Path, now: Timestamp) -> Result<Authority, PkiError> {
+    let (cert, key) = (dir.join("ca.crt"), dir.join("ca.key"));
+    if let Some(cert_pem) = files::read(&cert)? {
+        return Authority::load(&cert, cert_pem, files::read(&key)?);
+    }
+    let key_pem = match files::read(&key)? {
+        Some(key_pem) => key_pem,
+        None => {
+            let key_pem = authority::generate_key(AUTHORITY)?;
+            files::write_secret(&key, &key_pem)?;
+            key_pem
+        }
+    };
+    let authority = Authority::over(&key_pem, AUTHORITY, now)?;
+    files::write_public(&cert, authority.cert_pem())?;
+    Ok(authority)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,74 @@
+//! About what a [`Value`] takes.
+
+use serde_json::{Map, Value};
+
+/// Bytes in memory, and bytes of keys and strings.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Cost {
+    pub(super) memory: usize,
+    pub(super) text: usize,
+}
+
+impl Cost {
+    /// An element of a list, without what it points to.
+    pub(crate) const ITEM: Self = Self::memory(size_of::<Value>());
+    /// A node of a B-tree, which has room for 11 fields and is about half full.
+    const NODE: Self = Self::memory(640);
+    const FIELDS_PER_NODE: usize = 8;
+
+    const fn memory(memory: usize) -> Self {
+        Self { memory, text: 0 }
+    }
+
+    /// A string of this length.
+    pub const fn string(length: usize) -> Self {
+        Self { memory: length.next_multiple_of(8), text: length }
+    }
+
+    /// The next element of a list of this length; the first allocates room for four.
+    pub fn item(length: usize) -> Self {
+        match length {
+            0 => Self::memory(4 * Self::ITEM.memory),
+            1..4 => Self::default(),
+            _ => Self::ITEM,
+        }
+    }
+
+    /// The next field of an object that has so many, without its value.
+    pub fn key(fields: usize, length: usize) -> Self {
+        let node = if fields.is_multiple_of(Self::FIELDS_PER_NODE) { Self::NODE } else { Self::default() };
+        node + Self::string(length)
+    }
+
+    /// One more field of `map`.
+    pub fn field(map: &Map<String, Value>, key: &str, value: &Value) -> Self {
+        Self::key(map.len(), key.len()) + Self::of(value)
+    }
+
+    /// All that a value points to.
+    pub fn of(value: &Value) -> Self {
+        let zero = Self::default();
+        match value {
+            Value::String(text) => Self::string(text.len()),
+            Value::Array(items) => items.iter().fold(zero, |sum, item| sum + Self::ITEM + Self::of(item)),
+            Value::Object(map) => (map.iter().enumerate())
+                .fold(zero, |sum, (at, (key, value))| sum + Self::key(at, key.len()) + Self::of(value)),
+            _ => zero,
+        }
+    }
+
+    pub(super) fn checked_sub(self, other: Self) -> Option<Self> {
+        Some(Self {
+            memory: self.memory.checked_sub(other.memory)?,
+            text: self.text.checked_sub(other.text)?,
+        })
+    }
+}
+
+impl std::ops::Add for Cost {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { memory: self.memory + other.memory, text: self.text + other.text }
+    }
+}

@@ -1,0 +1,25 @@
+//! Kubernetes' protobuf, which stock clients speak unless told otherwise.
+//!
+//! Objects are JSON values everywhere else, and there is no type per kind here either: one writer and one reader go by a table
+//! ([`table`], `kube-api/schemas/v1.35/protobuf.txt`) that says of each message which number, type and JSON name a field has, and what becomes
+//! of zeros. What is written is what upstream's server writes, byte for byte; what is read is the JSON that the same client would have
+//! sent. Fields that the table does not know are dropped, as a server of that version would.
+
+mod envelope;
+mod list;
+mod read;
+mod special;
+mod table;
+mod wire;
+mod write;
+
+#[cfg(test)]
+mod tests;
+
+pub use envelope::{decode, encode, event};
+pub use list::List;
+
+/// Whether objects of this kind can be written.
+pub fn knows(api_version: &str, kind: &str) -> bool {
+    table::kind(api_version, kind).is_some()
+}

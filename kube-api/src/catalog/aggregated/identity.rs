@@ -1,0 +1,68 @@
+//! The headers that tell an aggregated server who asks. It believes them from a connection with this server's certificate.
+
+use std::fmt::Write;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use kube_api_storage::user::User;
+use kube_api_schema::error::{Error, Result};
+
+
+/// What is said of a user.
+///
+/// # Errors
+/// When a header cannot say it: half an identity would be another one.
+pub(crate) fn headers(user: &User) -> Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    let mut add = |name: &str, value: &str| -> Result<()> {
+        let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| unspeakable(name))?;
+        headers.append(name, HeaderValue::from_bytes(value.as_bytes()).map_err(|_| unspeakable(value))?);
+        Ok(())
+    };
+    add("x-remote-user", &user.name)?;
+    if !user.uid.is_empty() {
+        add("x-remote-uid", &user.uid)?;
+    }
+    user.groups.iter().try_for_each(|group| add("x-remote-group", group))?;
+    for (key, values) in &user.extra {
+        let name = format!("x-remote-extra-{}", escaped(key));
+        values.iter().try_for_each(|value| add(&name, value))?;
+    }
+    Ok(headers)
+}
+
+fn unspeakable(text: &str) -> Error {
+    Error::bad_request(format!("{text:?} is part of who asks, and cannot be told to an aggregated server"))
+}
+
+/// A key as part of a header's name.
+fn escaped(key: &str) -> String {
+    let mut out = String::new();
+    for byte in key.bytes() {
+        if byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            // Writing to a String does not fail.
+            let _ = write!(out, "%{byte:02X}");
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn everything_that_is_known_is_told() {
+        let mut user = User::new("é", ["a", "b"]);
+        user.extra.insert("example.com/scopes".to_owned(), vec!["x".to_owned(), "y".to_owned()]);
+        let told = headers(&user).unwrap();
+        let all = |name: &str| told.get_all(name).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>();
+        assert_eq!(all("x-remote-user"), ["é".as_bytes()]);
+        assert_eq!(all("x-remote-group"), [&b"a"[..], b"b", b"system:authenticated"]);
+        assert_eq!(all("x-remote-extra-example.com%2fscopes"), [b"x", b"y"]);
+        assert!(!told.contains_key("x-remote-uid"));
+        user.groups.push("a\nx-remote-group: system:masters".to_owned());
+        assert_eq!(headers(&user).unwrap_err().code(), 400);
+    }
+}

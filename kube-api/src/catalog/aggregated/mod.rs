@@ -1,0 +1,15 @@
+//! Aggregated APIs as the catalog holds them: who answers for a group version, and its discovery and OpenAPI documents.
+
+pub(crate) mod apis;
+pub(crate) mod backend;
+pub(crate) mod documents;
+pub(crate) mod identity;
+pub(crate) mod openapi;
+pub(crate) mod priority;
+pub(crate) mod remote;
+pub(crate) mod tls;
+
+pub(crate) use apis::{Api, Apis};
+pub(crate) use backend::{Backend, InProcessService};
+pub(crate) use identity::headers as identity_headers;
+pub(crate) use openapi::add as add_openapi;

@@ -1,0 +1,91 @@
+//! Whether a Service has what an API needs, as far as its objects say, in upstream's words.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use kube_api_schema::object::text;
+use kube_api_schema::pointer::Reach;
+
+use crate::catalog::aggregated::remote::Reference;
+
+/// The reason and the message of what is missing.
+pub(super) fn problem(
+    reference: &Reference,
+    service: Option<&Value>,
+    slices: &[Arc<Value>],
+) -> Option<(&'static str, String)> {
+    let Reference { namespace, name, port } = reference;
+    let what = format!("service/{name} in {namespace:?}");
+    let Some(service) = service else {
+        return Some(("ServiceNotFound", format!("{what} is not present")));
+    };
+    // Others are reached without endpoints.
+    if text(service, "/spec/type") != "ClusterIP" {
+        return None;
+    }
+    let Some(found) = items(service, "/spec/ports").find(|known| known["port"] == *port) else {
+        return Some(("ServicePortError", format!("{what} is not listening on port {port}")));
+    };
+    let port = text(found, "/name");
+    let is_own = |slice: &&Arc<Value>| text(slice, "/metadata/labels/kubernetes.io~1service-name") == name;
+    let mut own = slices.iter().filter(is_own).peekable();
+    if own.peek().is_none() {
+        return Some(("EndpointsNotFound", format!("cannot find endpointslices for {what}")));
+    }
+    let is_ready = |slice: &Value| {
+        items(slice, "/endpoints").any(|one| one.at("/conditions/ready") != Some(&Value::Bool(false)))
+    };
+    let has_port = |slice: &Value| {
+        items(slice, "/ports").any(|known| text(known, "/name") == port && known["port"].is_u64())
+    };
+    let is_served = own.any(|slice| is_ready(slice) && has_port(slice));
+    let missing = || format!("endpointslices for {what} have no addresses with port name {port:?}");
+    (!is_served).then(|| ("MissingEndpoints", missing()))
+}
+
+fn items<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = &'v Value> {
+    value.pointer(pointer).and_then(Value::as_array).into_iter().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_is_missing_is_named() {
+        let reference = Reference { namespace: "n".to_owned(), name: "s".to_owned(), port: 443 };
+        let service = |kind: &str, port: u16| json!({"spec": {"type": kind, "ports": [{"name": "https", "port": port}]}});
+        let slice = |service: &str, port: &str, ready: Value| {
+            json!({
+                "metadata": {"labels": {"kubernetes.io/service-name": service}}, "ports": [{"name": port, "port": 8443}],
+                "endpoints": [{"addresses": ["10.0.0.1"], "conditions": {"ready": ready}}],
+            })
+        };
+        let none = "endpointslices for service/s in \"n\" have no addresses with port name \"https\"";
+        let none = Some(("MissingEndpoints", none));
+        for (service, slices, expected) in [
+            (None, vec![], Some(("ServiceNotFound", "service/s in \"n\" is not present"))),
+            (Some(service("ExternalName", 1)), vec![], None),
+            (
+                Some(service("ClusterIP", 1)),
+                vec![],
+                Some(("ServicePortError", "service/s in \"n\" is not listening on port 443")),
+            ),
+            (
+                Some(service("ClusterIP", 443)),
+                vec![slice("other", "https", true.into())],
+                Some(("EndpointsNotFound", "cannot find endpointslices for service/s in \"n\"")),
+            ),
+            (Some(service("ClusterIP", 443)), vec![slice("s", "https", false.into())], none),
+            (Some(service("ClusterIP", 443)), vec![slice("s", "http", true.into())], none),
+            (Some(service("ClusterIP", 443)), vec![slice("s", "https", Value::Null)], None),
+        ] {
+            let slices: Vec<Arc<Value>> = slices.into_iter().map(Arc::new).collect();
+            let found = problem(&reference, service.as_ref(), &slices);
+            let found = found.as_ref().map(|(reason, message)| (*reason, message.as_str()));
+            assert_eq!(found, expected, "{service:?}");
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Connections: the listener, the way to kubelets, and outbound calls to webhooks.
+
+pub mod node;
+pub(crate) mod outbound;
+pub mod serve;

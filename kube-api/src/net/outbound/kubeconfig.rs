@@ -1,0 +1,155 @@
+//! Servers that a kubeconfig describes.
+
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::HeaderValue;
+use serde_json::Value;
+use kube_api_schema::object::text;
+use kube_api_pki::pki::Identity;
+
+use super::Target;
+use super::tls::client_config;
+
+/// What would be ignored otherwise: a call would go elsewhere, trust others or lack credentials.
+const UNKNOWN: [(&str, &[&str]); 2] = [
+    ("cluster", &["insecure-skip-tls-verify", "proxy-url", "tls-server-name"]),
+    ("user", &["exec", "auth-provider", "username", "as"]),
+];
+
+/// A part of the current context, with the folder that its files are relative to.
+struct Part<'k> {
+    fields: &'k Value,
+    folder: PathBuf,
+}
+
+impl Target {
+    /// The server of the current context, which the caller shows the credentials of its user.
+    pub(crate) fn of_kubeconfig(path: &Path) -> Result<Self, String> {
+        let failed = |error: String| format!("{}: {error}", path.display());
+        let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
+        let folder = path.parent().map(Path::to_owned).unwrap_or_default();
+        Self::of_text(&text, folder).map_err(failed)
+    }
+
+    fn of_text(text: &str, folder: PathBuf) -> Result<Self, String> {
+        let config: Value = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+        let context = entry(&config, "context", self::text(&config, "/current-context"))?;
+        let cluster = entry(&config, "cluster", self::text(context, "/cluster"))?;
+        let user = match self::text(context, "/user") {
+            "" => &Value::Null,
+            name => entry(&config, "user", name)?,
+        };
+        for ((kind, names), fields) in UNKNOWN.into_iter().zip([cluster, user]) {
+            let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false)) && value != "";
+            if let Some(name) = names.iter().find(|name| fields.get(**name).is_some_and(is_set)) {
+                return Err(format!("{name} of a {kind} is not supported"));
+            }
+        }
+        let (cluster, user) =
+            (Part { fields: cluster, folder: folder.clone() }, Part { fields: user, folder });
+        let authorities = cluster.pem("certificate-authority")?;
+        let identity = user.pem("client-certificate")?.zip(user.pem("client-key")?);
+        let identity = identity.map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem });
+        let tls = client_config(authorities.as_deref(), identity.as_ref())?;
+        let mut target = Self::named(self::text(cluster.fields, "/server"), tls)?;
+        target.authorization = user.authorization()?;
+        Ok(target)
+    }
+}
+
+/// What a kubeconfig calls `name` among its clusters, contexts or users.
+fn entry<'k>(config: &'k Value, kind: &str, name: &str) -> Result<&'k Value, String> {
+    let entries = config.get(format!("{kind}s")).and_then(Value::as_array).into_iter().flatten();
+    let found =
+        entries.into_iter().find(|entry| text(entry, "/name") == name).and_then(|entry| entry.get(kind));
+    found.ok_or_else(|| format!("there is no {kind} {name:?}"))
+}
+
+impl Part<'_> {
+    fn text(&self, name: &str) -> &str {
+        self.fields.get(name).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    fn file(&self, name: &str) -> Result<Option<String>, String> {
+        let path = self.text(name);
+        if path.is_empty() {
+            return Ok(None);
+        }
+        let path = self.folder.join(path);
+        std::fs::read_to_string(&path).map(Some).map_err(|error| format!("{}: {error}", path.display()))
+    }
+
+    /// A PEM text that stands there or in a file.
+    fn pem(&self, name: &str) -> Result<Option<String>, String> {
+        match self.text(&format!("{name}-data")) {
+            "" => self.file(name),
+            data => {
+                let pem = STANDARD.decode(data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+                pem.map(Some).ok_or_else(|| format!("{name}-data is no text in base64"))
+            }
+        }
+    }
+
+    fn authorization(&self) -> Result<Option<HeaderValue>, String> {
+        let token = match self.text("token") {
+            "" => self.file("tokenFile")?.map(|token| token.trim().to_owned()),
+            token => Some(token.to_owned()),
+        };
+        let Some(token) = token else { return Ok(None) };
+        let header = HeaderValue::from_str(&format!("Bearer {token}"));
+        let mut header = header.map_err(|_| "the token of the user cannot be sent".to_owned())?;
+        header.set_sensitive(true);
+        Ok(Some(header))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn read(cluster: Value, user: Value) -> Result<Target, String> {
+        let config = json!({
+            "clusters": [{"name": "a", "cluster": {}}, {"name": "c", "cluster": cluster}],
+            "users": [{"name": "u", "user": user}],
+            "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}],
+            "current-context": "x",
+        });
+        Target::of_text(&config.to_string(), PathBuf::new())
+    }
+
+    #[test]
+    fn the_current_context_says_whom_to_call() {
+        let server = json!({"server": "https://127.0.0.1:8443/authorize"});
+        let target = read(server.clone(), json!({"token": "t"})).unwrap();
+        assert_eq!(
+            (target.url.as_str(), target.authorization.unwrap()),
+            ("https://127.0.0.1:8443/authorize", "Bearer t".parse().unwrap())
+        );
+        assert!(read(server.clone(), Value::Null).unwrap().authorization.is_none());
+        for (cluster, user, reason) in [
+            (json!({"server": "http://a"}), json!({}), "\"http://a\" is no https URL with a host"),
+            (
+                json!({"server": "https://a", "insecure-skip-tls-verify": true}),
+                json!({}),
+                "insecure-skip-tls-verify of a cluster is not supported",
+            ),
+            (server.clone(), json!({"exec": {"command": "x"}}), "exec of a user is not supported"),
+            (
+                server.clone(),
+                json!({"client-certificate-data": "%"}),
+                "client-certificate-data is no text in base64",
+            ),
+            (
+                server.clone(),
+                json!({"tokenFile": "/no/such/file"}),
+                "/no/such/file: No such file or directory (os error 2)",
+            ),
+        ] {
+            assert_eq!(read(cluster, user).err().as_deref(), Some(reason));
+        }
+    }
+}

@@ -1,0 +1,172 @@
+use serde_json::json;
+use kube_api_kinds::kinds::Kinds;
+
+use super::*;
+
+fn standard(level: Level, version: u32) -> Standard {
+    Standard { level, version }
+}
+
+/// What is wrong with a pod by a standard.
+fn words(level: Level, version: u32, pod: &Value) -> String {
+    details(&standard(level, version).violations(&Pod::new(pod)))
+}
+
+#[track_caller]
+fn check(spec: Value, expected: &str) {
+    let pod = json!({"spec": spec});
+    assert_eq!(words(Level::Baseline, standard::LATEST, &pod), expected, "{pod}");
+}
+
+fn one(container: Value) -> Value {
+    let mut container = container;
+    container["name"] = json!("a");
+    json!({"containers": [container]})
+}
+
+#[test]
+fn security_25_baseline_closes_the_ways_to_the_node() {
+    let context = |context: Value| one(json!({"securityContext": context}));
+    check(one(json!({})), "");
+    check(json!({"hostPID": true, "hostNetwork": true}), "host namespaces (hostNetwork=true, hostPID=true)");
+    check(json!({"volumes": [{"name": "v", "hostPath": {"path": "/"}}]}), "hostPath volumes (volume \"v\")");
+    check(
+        context(json!({"privileged": true})),
+        "privileged (container \"a\" must not set securityContext.privileged=true)",
+    );
+    check(
+        context(json!({"capabilities": {"add": ["SYS_ADMIN", "KILL"]}})),
+        "non-default capabilities (container \"a\" must not include \"SYS_ADMIN\" in securityContext.capabilities.add)",
+    );
+    check(
+        context(json!({"procMount": "Unmasked"})),
+        "procMount (container \"a\" must not set securityContext.procMount to \"Unmasked\")",
+    );
+    check(
+        context(json!({"windowsOptions": {"hostProcess": true}})),
+        "hostProcess (container \"a\" must not set securityContext.windowsOptions.hostProcess=true)",
+    );
+    check(
+        context(json!({"appArmorProfile": {"type": "Unconfined"}})),
+        "forbidden AppArmor profile (container \"a\" must not set AppArmor profile type to \"Unconfined\")",
+    );
+    check(
+        context(json!({"seLinuxOptions": {"type": "spc_t", "user": "u"}})),
+        "seLinuxOptions (container \"a\" set forbidden securityContext.seLinuxOptions: type \"spc_t\"; user may not be set)",
+    );
+    check(
+        context(json!({"seccompProfile": {"type": "Unconfined"}})),
+        "seccompProfile (container \"a\" must not set securityContext.seccompProfile.type to \"Unconfined\")",
+    );
+    check(
+        one(json!({"ports": [{"hostPort": 80}, {"hostPort": 443}]})),
+        "hostPort (container \"a\" uses hostPorts 443, 80)",
+    );
+    check(
+        one(json!({"livenessProbe": {"httpGet": {"host": "169.254.169.254"}}})),
+        "probe or lifecycle host (container \"a\" uses probe or lifecycle host \"169.254.169.254\")",
+    );
+    check(
+        json!({"securityContext": {"sysctls": [{"name": "kernel.msgmax"}, {"name": "net.ipv4.tcp_rmem"}]}}),
+        "forbidden sysctls (kernel.msgmax)",
+    );
+}
+
+#[test]
+fn security_25_restricted_pods_give_up_what_they_can() {
+    let latest = |spec: Value| words(Level::Restricted, standard::LATEST, &json!({"spec": spec}));
+    assert_eq!(
+        latest(one(json!({}))),
+        "allowPrivilegeEscalation != false (container \"a\" must set securityContext.allowPrivilegeEscalation=false), \
+         unrestricted capabilities (container \"a\" must set securityContext.capabilities.drop=[\"ALL\"]), \
+         runAsNonRoot != true (pod or container \"a\" must set securityContext.runAsNonRoot=true), \
+         seccompProfile (pod or container \"a\" must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\")"
+    );
+    let mut good = one(json!({"securityContext": {
+        "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}, "runAsNonRoot": true,
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }}));
+    good["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
+    assert_eq!(latest(good.clone()), "");
+    good["volumes"] = json!([{"name": "v", "hostPath": {}}, {"name": "w", "nfs": {}}]);
+    assert_eq!(
+        latest(good.clone()),
+        "restricted volume types (volumes \"v\", \"w\" use restricted volume types \"hostPath\", \"nfs\")"
+    );
+    good["volumes"] = json!([]);
+    good["securityContext"] = json!({"runAsUser": 0});
+    assert_eq!(latest(good), "runAsUser=0 (pod must not set runAsUser=0)");
+    let windows = json!({"os": {"name": "windows"}, "securityContext": {"runAsNonRoot": true}, "containers": [{"name": "a"}]});
+    assert_eq!(latest(windows), "");
+}
+
+#[test]
+fn a_standard_stays_as_its_version_had_it() {
+    let sysctl = json!({"spec": {"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_rmem"}]}}});
+    assert!(words(Level::Baseline, 31, &sysctl).starts_with("forbidden sysctls"));
+    assert_eq!(words(Level::Baseline, 32, &sysctl), "");
+    let probe = json!({"spec": one(json!({"livenessProbe": {"tcpSocket": {"host": "h"}}}))});
+    assert_eq!(words(Level::Baseline, 33, &probe), "");
+    assert_ne!(words(Level::Baseline, 34, &probe), "");
+    assert_eq!(words(Level::Privileged, 34, &probe), "");
+}
+
+fn namespace(labels: &[(&str, &str)]) -> Value {
+    let labels =
+        labels.iter().map(|(key, value)| (format!("pod-security.kubernetes.io/{key}"), json!(value)));
+    json!({"metadata": {"name": "n", "labels": labels.collect::<serde_json::Map<_, _>>()}})
+}
+
+#[test]
+fn labels_name_standards() {
+    let none = BTreeMap::new();
+    let policy = |labels: &[(&str, &str)]| {
+        let (policy, errors) = Policy::of(&none, &namespace(labels));
+        let modes = [policy.enforce, policy.audit, policy.warn].map(|standard| standard.to_string());
+        (modes.join(" "), errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+    };
+    let privileged = "privileged:latest";
+    assert_eq!(policy(&[]), (format!("{privileged} {privileged} {privileged}"), String::new()));
+    let enforced = policy(&[("enforce", "baseline"), ("enforce-version", "v1.30")]);
+    assert_eq!(
+        enforced.0,
+        format!("baseline:v1.30 {privileged} baseline:v1.30"),
+        "who is refused is warned, too"
+    );
+    let wrong = policy(&[("enforce", "strict"), ("warn-version", "1.2")]);
+    assert!(wrong.0.starts_with("restricted:latest"), "{wrong:?}");
+    assert_eq!(
+        wrong.1,
+        "metadata.labels[pod-security.kubernetes.io/enforce]: Invalid value: \"strict\": must be one of privileged, baseline, restricted; \
+         metadata.labels[pod-security.kubernetes.io/warn-version]: Invalid value: \"1.2\": must be \"latest\" or \"v1.x\""
+    );
+}
+
+#[test]
+fn whoever_makes_a_standard_stricter_learns_who_breaks_it() {
+    let pods = ["b", "a", "c"].map(|name| json!({"metadata": {"name": name}, "spec": {"hostPID": true}}));
+    let step = PodSecurity(PodSecurityConfig::default());
+    assert_eq!(
+        step.violators("n", standard(Level::Baseline, standard::LATEST), pods.iter()),
+        [
+            "existing pods in namespace \"n\" violate the new PodSecurity enforce level \"baseline:latest\"",
+            "a (and 2 other pods): host namespaces",
+        ]
+    );
+}
+
+#[test]
+fn every_kind_that_makes_pods_is_known() {
+    for (group, plural, pointer) in TEMPLATES {
+        let kind = Kinds::builtin().find(group, "v1", plural).unwrap();
+        let mut object = json!({});
+        let mut at = &mut object;
+        for step in pointer.split('/').skip(1) {
+            at[step] = json!({});
+            at = &mut at[step];
+        }
+        at["spec"] = json!({"containers": [{"name": "a"}]});
+        kind.default(&mut object);
+        assert!(object.pointer(pointer).unwrap()["spec"]["dnsPolicy"].is_string(), "{plural}");
+    }
+}

@@ -1,0 +1,125 @@
+//! A file that is put aside when it is large.
+
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
+
+use kube_api_clock::Clock;
+
+use super::LogConfig;
+use super::old::Old;
+
+/// A log that begins anew before it grows beyond its size.
+#[derive(Debug)]
+pub(super) struct LogFile {
+    config: LogConfig,
+    clock: Clock,
+    file: File,
+    size: u64,
+    old: Old,
+}
+
+/// The file, which only its owner may read.
+fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+}
+
+impl LogFile {
+    pub(super) fn open(config: &LogConfig) -> io::Result<Self> {
+        if let Some(dir) = config.path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+            DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+        }
+        let file = open(&config.path)?;
+        let size = file.metadata()?.len();
+        let old = Old::start(config)?;
+        Ok(Self { config: config.clone(), clock: Clock::system(), file, size, old })
+    }
+
+    /// Puts the file aside under a name with the time, and begins another.
+    fn rotate(&mut self) -> io::Result<()> {
+        let aside = self.old.name(self.clock.now());
+        std::fs::rename(&self.config.path, aside)?;
+        self.file = open(&self.config.path)?;
+        self.size = 0;
+        self.old.tidy();
+        Ok(())
+    }
+}
+
+impl Write for LogFile {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        let grown = self.size.saturating_add(text.len() as u64);
+        if self.size > 0
+            && grown > self.config.max_bytes
+            && let Err(error) = self.rotate()
+        {
+            // A log that is too long is better than none.
+            tracing::error!(path = %self.config.path.display(), %error, "the audit log cannot be rotated");
+        }
+        let written = self.file.write(text)?;
+        self.size = self.size.saturating_add(written as u64);
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::io::Read;
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    /// Names and contents of the files in a folder.
+    fn files(dir: &Path) -> BTreeMap<String, String> {
+        let read = |entry: io::Result<std::fs::DirEntry>| {
+            let path = entry.unwrap().path();
+            let (name, mut text) = (path.file_name().unwrap().to_str().unwrap().to_owned(), String::new());
+            let file = File::open(&path).unwrap();
+            if name.ends_with(".gz") {
+                flate2::read::GzDecoder::new(file).read_to_string(&mut text).unwrap();
+            } else {
+                text = io::read_to_string(file).unwrap();
+            }
+            (name, text)
+        };
+        std::fs::read_dir(dir).unwrap().map(read).collect()
+    }
+
+    #[test]
+    fn a_large_file_is_put_aside_and_few_are_kept() {
+        for compress in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("logs/audit.log");
+            let config = LogConfig { max_bytes: 10, max_backups: 2, compress, ..LogConfig::new(&path) };
+            std::fs::create_dir(path.parent().unwrap()).unwrap();
+            std::fs::write(path.with_file_name("other-2026-01-01T00-00-00.000.log"), "not ours").unwrap();
+            let mut log = LogFile::open(&config).unwrap();
+            for text in ["one\n", "two\n", "three\n", "a long line that has no room\n", "four\n", "five\n"] {
+                log.write_all(text.as_bytes()).unwrap();
+            }
+            drop(log);
+            let mode = std::fs::metadata(&path).unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, 0o600);
+            let found = files(path.parent().unwrap());
+            let texts: Vec<&str> = found.values().map(String::as_str).collect();
+            assert_eq!(
+                texts,
+                ["three\n", "a long line that has no room\n", "four\nfive\n", "not ours"],
+                "{found:?}"
+            );
+            let aside = found.keys().next().unwrap();
+            assert!(
+                aside.starts_with("audit-2") && aside.ends_with(if compress { ".log.gz" } else { ".log" })
+            );
+            // A file that is there is continued, as far as it has room.
+            LogFile::open(&config).unwrap().write_all(b"six\n").unwrap();
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), "six\n");
+        }
+    }
+}

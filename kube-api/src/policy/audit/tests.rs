@@ -1,0 +1,208 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use http::{Method, Request};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+use kube_api_storage::user::User;
+use kube_api_storage::request::RequestInfo;
+
+use super::outlet::{Channel, Outlet};
+use super::*;
+use crate::policy::auth::Attributes;
+
+fn policy(rules: &str) -> Result<Policy, String> {
+    let text = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{rules}");
+    Policy::from_yaml(&text).map_err(|error| error.to_string())
+}
+
+/// The level of a request by ann, who is in the group `people`.
+fn level(policy: &Policy, method: &str, target: &str) -> Level {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let method = Method::from_bytes(method.as_bytes()).unwrap();
+    let info = RequestInfo::parse(&method, path, query).unwrap();
+    policy.level(&Attributes { user: User::new("ann", ["people"]), info })
+}
+
+#[test]
+fn the_first_rule_that_matches_decides() {
+    use Level::{Metadata, None, Request, RequestResponse};
+    let policy = policy(
+        r#"
+rules:
+- {level: None, users: ["system:kube-proxy"]}
+- {level: None, userGroups: [robots]}
+- {level: None, nonResourceURLs: ["/healthz*", /version]}
+- {level: Request, verbs: [delete], resources: [{group: apps}]}
+- {level: None, resources: [{group: "", resources: [configmaps], resourceNames: [controller-leader]}]}
+- {level: RequestResponse, resources: [{group: "", resources: [pods]}], namespaces: [a]}
+- {level: Metadata, resources: [{resources: ["pods/log", "*/scale", "nodes/*"]}, {group: apps, resources: ["*/scale"]}]}
+- {level: RequestResponse, resources: [{resources: [secrets, serviceaccounts/token]}]}
+- {level: Request, nonResourceURLs: [/metrics]}
+"#,
+    )
+    .unwrap();
+    for (method, target, expected) in [
+        ("GET", "/healthz/ping", None),
+        ("GET", "/version", None),
+        ("GET", "/metrics", Request),
+        ("DELETE", "/apis/apps/v1/namespaces/a/deployments/b", Request),
+        ("GET", "/apis/apps/v1/namespaces/a/deployments/b", None),
+        ("GET", "/apis/apps/v1/namespaces/a/deployments/b/scale", Metadata),
+        ("PUT", "/api/v1/namespaces/a/configmaps/controller-leader", None),
+        ("POST", "/api/v1/namespaces/a/pods", RequestResponse),
+        ("POST", "/api/v1/namespaces/b/pods", None),
+        ("GET", "/api/v1/namespaces/a/pods/b/log", Metadata),
+        ("GET", "/api/v1/nodes/b", Metadata),
+        ("PATCH", "/api/v1/nodes/b/status", Metadata),
+        // What they hold is in no log, whatever a rule says.
+        ("GET", "/api/v1/namespaces/a/secrets", Metadata),
+        ("POST", "/api/v1/namespaces/a/serviceaccounts/b/token", Metadata),
+    ] {
+        assert_eq!(level(&policy, method, target), expected, "{method} {target}");
+    }
+}
+
+#[test]
+fn what_is_wrong_with_a_policy_is_said() {
+    for (rules, complaint) in [
+        ("rules: []", "loaded illegal policy with 0 rules"),
+        ("rules: [{users: [a]}]", "rules[0].level: Required value"),
+        (
+            "rules: [{level: Some}]",
+            r#"rules[0].level: Unsupported value: "Some": supported values: "None", "Metadata", "Request", "RequestResponse""#,
+        ),
+        ("rules: [{level: None, nonResourceURLs: [a]}]", "must begin with a '/' character"),
+        ("rules: [{level: None, nonResourceURLs: ['/a*b']}]", "must be the final character"),
+        ("rules: [{level: None, nonResourceURLs: [/a], namespaces: [b]}]", "rules cannot apply to both"),
+        ("rules: [{level: None, resources: [{group: a/v1}]}]", "rules[0].resources.group: Invalid value"),
+        ("rules: [{level: None, resources: [{resourceNames: [a]}]}]", "requires at least one resource"),
+        ("omitStages: [Late]\nrules: [{level: None}]", "allowed stages are RequestReceived,ResponseStarted"),
+    ] {
+        let error = policy(rules).unwrap_err();
+        assert!(error.contains(complaint), "{rules}: {error}");
+    }
+    assert!(
+        Policy::from_yaml("{kind: Policy, apiVersion: audit.k8s.io/v2, rules: [{level: None}]}").is_err()
+    );
+    assert!(Policy::from_yaml("kind: [").is_err());
+}
+
+fn event() -> Event {
+    let (parts, ()) = Request::get("/api/v1/pods?limit=5").body(()).unwrap().into_parts();
+    let info = RequestInfo::parse(&Method::GET, "/api/v1/pods", "").unwrap();
+    let mut event = trail::event("id", &parts, &info, "2026-01-02T03:04:05.000007Z".parse().unwrap());
+    event.user = User::new("ann", ["people"]);
+    event
+}
+
+#[test]
+fn an_event_is_a_line_of_json() {
+    let event = Event { response_status: Some(ResponseStatus::new(200, None)), ..event() };
+    let text = String::from_utf8(event.to_json().to_vec()).unwrap();
+    assert!(
+        text.starts_with(
+            r#"{"kind":"Event","apiVersion":"audit.k8s.io/v1","level":"Metadata","auditID":"id","#
+        )
+    );
+    let expected = json!({
+        "kind": "Event", "apiVersion": "audit.k8s.io/v1", "level": "Metadata", "auditID": "id", "stage": "RequestReceived",
+        "requestURI": "/api/v1/pods?limit=5", "verb": "list",
+        "user": {"username": "ann", "groups": ["people", "system:authenticated"]},
+        "objectRef": {"resource": "pods", "apiVersion": "v1"}, "responseStatus": {"metadata": {}, "code": 200},
+        "requestReceivedTimestamp": "2026-01-02T03:04:05.000007Z", "stageTimestamp": "2026-01-02T03:04:05.000007Z",
+    });
+    assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), expected);
+}
+
+/// Takes batches when it is let, and refuses those that it is told to.
+#[derive(Debug, Default)]
+struct Slow {
+    gate: Notify,
+    batches: Mutex<Vec<usize>>,
+    is_broken: bool,
+}
+
+#[async_trait]
+impl Outlet for Slow {
+    fn name(&self) -> &'static str {
+        "slow"
+    }
+
+    async fn deliver(&self, events: &[Bytes]) -> Result<(), String> {
+        if self.is_broken {
+            return Err("it is broken".to_owned());
+        }
+        self.gate.notified().await;
+        self.batches.lock().push(events.len());
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_takes_what_has_room_and_counts_the_rest() {
+    let size = event().to_json().len();
+    let slow = Arc::new(Slow::default());
+    let delivery =
+        Delivery { buffer_bytes: 5 * size, batch_events: 2, throttle: None, ..Delivery::to_webhook() };
+    let channel = Channel::new(slow.clone(), &delivery);
+    for _ in 0..7 {
+        channel.record(&event()).await.unwrap();
+    }
+    assert_eq!(channel.lost(), [("buffered", 2)]);
+    let all = async {
+        for _ in 0..3 {
+            slow.gate.notify_one();
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::join!(channel.flush(), all);
+    assert_eq!(*slow.batches.lock(), [2, 2, 1]);
+    channel.record(&event()).await.unwrap();
+    assert_eq!(channel.lost(), [("buffered", 2)], "there is room again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_keep_apart() {
+    let broken = Arc::new(Slow { is_broken: true, ..Slow::default() });
+    let delivery =
+        Delivery { batch_events: 1, throttle: Some(Throttle::new(1.0, 2)), ..Delivery::to_webhook() };
+    let channel = Channel::new(broken, &delivery);
+    let started = tokio::time::Instant::now();
+    for _ in 0..4 {
+        channel.record(&event()).await.unwrap();
+    }
+    channel.flush().await;
+    assert_eq!(channel.lost(), [("slow", 4)]);
+    assert_eq!(started.elapsed().as_secs(), 2, "two at once, then one a second");
+}
+
+#[tokio::test]
+async fn a_loss_is_what_its_mode_makes_of_it() {
+    let broken = || Arc::new(Slow { is_broken: true, ..Slow::default() });
+    for (mode, refuses) in [(DeliveryMode::Blocking, false), (DeliveryMode::BlockingStrict, true)] {
+        let channel = Channel::new(broken(), &Delivery { mode, ..Delivery::to_log() });
+        assert_eq!(channel.record(&event()).await.is_err(), refuses, "{mode}");
+        assert_eq!(channel.lost(), [("slow", 1)]);
+        assert_eq!(mode.to_string().parse(), Ok(mode));
+    }
+}
+
+#[tokio::test]
+async fn large_events_lose_their_bodies_first() {
+    let slow = Arc::new(Slow::default());
+    let truncation = Some(Truncation::new(1_000, 10_000));
+    let channel = Channel::new(slow.clone(), &Delivery { truncation, ..Delivery::to_log() });
+    let large = Event { level: Level::Request, request_object: Some("x".repeat(2_000).into()), ..event() };
+    slow.gate.notify_one();
+    channel.record(&large).await.unwrap();
+    assert_eq!(slow.batches.lock().len(), 1);
+    let too_large = Event { user_agent: "x".repeat(2_000), ..large };
+    channel.record(&too_large).await.unwrap();
+    assert_eq!((slow.batches.lock().len(), channel.lost()), (1, vec![("truncate", 1)]));
+    assert!(Delivery { truncation: Some(Truncation::new(2, 1)), ..Delivery::to_log() }.validate().is_err());
+    assert!(Delivery { batch_events: 0, ..Delivery::to_webhook() }.validate().is_err());
+}

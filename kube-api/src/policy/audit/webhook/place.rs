@@ -1,0 +1,162 @@
+//! What a kubeconfig says about a server.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::{HeaderValue, Uri};
+use rustls::client::WantsClientCert;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
+use serde_json::Value;
+use kube_api_schema::decode::{MediaType, decode};
+use kube_api_schema::object::text;
+
+
+/// A server, and how to speak to it.
+#[derive(Debug)]
+pub(super) struct Place {
+    pub(super) host: String,
+    pub(super) port: u16,
+    /// Path and parameters.
+    pub(super) path: String,
+    /// `None`: without TLS.
+    pub(super) tls: Option<Arc<ClientConfig>>,
+    /// Marked so that nobody logs it.
+    pub(super) authorization: Option<HeaderValue>,
+}
+
+/// Reads a file, relative to the folder of the kubeconfig, or what stands in its place in base64.
+fn part(dir: &Path, of: &Value, key: &str) -> Result<Option<Vec<u8>>, String> {
+    let (data, file) = (text(of, &format!("/{key}-data")), text(of, &format!("/{key}")));
+    if !data.is_empty() {
+        return STANDARD.decode(data).map(Some).map_err(|error| format!("{key}-data: {error}"));
+    }
+    if file.is_empty() {
+        return Ok(None);
+    }
+    std::fs::read(dir.join(file)).map(Some).map_err(|error| format!("unable to read {key} {file}: {error}"))
+}
+
+/// The entry of a list by its name.
+fn named<'v>(config: &'v Value, list: &str, name: &str, key: &str) -> &'v Value {
+    let entries = config.get(list).and_then(Value::as_array).into_iter().flatten();
+    let mut entries = entries.filter(|entry| text(entry, "/name") == name);
+    entries.next().and_then(|entry| entry.get(key)).unwrap_or(&Value::Null)
+}
+
+impl Place {
+    /// The server of the current context.
+    pub(super) fn read(path: &Path) -> Result<Self, String> {
+        let said = |error: String| format!("{}: {error}", path.display());
+        let bytes = std::fs::read(path).map_err(|error| said(error.to_string()))?;
+        let config = decode(&bytes, MediaType::Yaml).map_err(|error| said(error.to_string()))?.value;
+        let dir = path.parent().unwrap_or(Path::new(""));
+        Self::new(&config, dir).map_err(said)
+    }
+
+    fn new(config: &Value, dir: &Path) -> Result<Self, String> {
+        let context = named(config, "contexts", text(config, "/current-context"), "context");
+        let cluster = named(config, "clusters", text(context, "/cluster"), "cluster");
+        let user = named(config, "users", text(context, "/user"), "user");
+        let server = text(cluster, "/server");
+        let url: Uri = server.parse().map_err(|error| format!("server {server:?}: {error}"))?;
+        let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        let (tls, port) = match url.scheme_str() {
+            Some("https") if !host.is_empty() => (Some(tls(cluster, user, dir)?), 443),
+            Some("http") if !host.is_empty() => (None, 80),
+            _ => return Err(format!("server {server:?} is no URL with a host")),
+        };
+        let path = url.path_and_query().map_or("/", |path| path.as_str()).to_owned();
+        let authorization = authorization(user, dir)?;
+        Ok(Self { host, port: url.port_u16().unwrap_or(port), path, tls, authorization })
+    }
+}
+
+fn authorization(user: &Value, dir: &Path) -> Result<Option<HeaderValue>, String> {
+    let (token, file, name) = (text(user, "/token"), text(user, "/tokenFile"), text(user, "/username"));
+    let said = if !name.is_empty() {
+        format!("Basic {}", STANDARD.encode(format!("{name}:{}", text(user, "/password"))))
+    } else if !token.is_empty() {
+        format!("Bearer {token}")
+    } else if !file.is_empty() {
+        let read = std::fs::read_to_string(dir.join(file));
+        format!(
+            "Bearer {}",
+            read.map_err(|error| format!("unable to read tokenFile {file}: {error}"))?.trim()
+        )
+    } else {
+        return Ok(None);
+    };
+    let mut header = HeaderValue::from_str(&said).map_err(|_| "the user's token is no header".to_owned())?;
+    header.set_sensitive(true);
+    Ok(Some(header))
+}
+
+fn tls(cluster: &Value, user: &Value, dir: &Path) -> Result<Arc<ClientConfig>, String> {
+    if cluster.get("insecure-skip-tls-verify").is_some_and(|skip| skip == true) {
+        return Err(
+            "insecure-skip-tls-verify: audit events go to nobody who cannot show who they are".to_owned()
+        );
+    }
+    let builder = trusting(part(dir, cluster, "certificate-authority")?)?;
+    let (certificate, key) = (part(dir, user, "client-certificate")?, part(dir, user, "client-key")?);
+    let Some((certificate, key)) = certificate.zip(key) else {
+        return Ok(Arc::new(builder.with_no_client_auth()));
+    };
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&certificate).collect();
+    let chain = chain.map_err(|error| format!("client-certificate: {error}"))?;
+    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| format!("client-key: {error}"))?;
+    let config = builder.with_client_auth_cert(chain, key);
+    config.map(Arc::new).map_err(|error| format!("client-certificate: {error}"))
+}
+
+/// Trusts these authorities, or those of the machine without any.
+fn trusting(authorities: Option<Vec<u8>>) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, String> {
+    let mut roots = RootCertStore::empty();
+    match authorities {
+        None => _ = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs),
+        Some(pem) => {
+            for certificate in CertificateDer::pem_slice_iter(&pem) {
+                let certificate = certificate.map_err(|error| format!("certificate-authority: {error}"))?;
+                roots.add(certificate).map_err(|error| format!("certificate-authority: {error}"))?;
+            }
+        }
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    Ok(builder.map_err(|error| error.to_string())?.with_root_certificates(roots))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_kubeconfig_names_the_server() {
+        let config = |cluster: Value, user: Value| {
+            json!({"current-context": "b", "contexts": [{"name": "a"}, {"name": "b", "context": {"cluster": "c", "user": "u"}}],
+                "clusters": [{"name": "c", "cluster": cluster}], "users": [{"name": "u", "user": user}]})
+        };
+        let read = |cluster, user| Place::new(&config(cluster, user), Path::new("/nowhere"));
+        let plain =
+            read(json!({"server": "http://[::1]:8080/audit?cluster=a"}), json!({"token": "secret"})).unwrap();
+        assert_eq!((plain.host.as_str(), plain.port, plain.path.as_str()), ("::1", 8080, "/audit?cluster=a"));
+        assert!(plain.tls.is_none() && !format!("{plain:?}").contains("secret"));
+        let safe = read(json!({"server": "https://audit.example.com"}), json!({})).unwrap();
+        assert_eq!((safe.port, safe.path.as_str(), safe.tls.is_some()), (443, "/", true));
+        for cluster in [
+            json!({}),
+            json!({"server": "ftp://a/"}),
+            json!({"server": "https://a/", "insecure-skip-tls-verify": true}),
+            json!({"server": "https://a/", "certificate-authority": "missing.crt"}),
+            json!({"server": "https://a/", "certificate-authority-data": "%"}),
+        ] {
+            assert!(read(cluster.clone(), json!({})).is_err(), "{cluster}");
+        }
+    }
+}

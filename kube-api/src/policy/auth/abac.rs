@@ -1,0 +1,201 @@
+//! Rights that a file lists, one rule a line.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use serde::Deserialize;
+use serde_json::Value;
+use kube_api_storage::user::AUTHENTICATED;
+use kube_api_storage::user::User;
+use kube_api_schema::object::text;
+use kube_api_storage::request::RequestInfo;
+
+use super::configuration::ConfigurationError;
+use super::{Attributes, Authorizer, Decision, PolicyRule, Question, RuleList, Verdict};
+
+const VERSION: &str = "abac.authorization.kubernetes.io/v1beta1";
+
+/// The authorizer of `--authorization-mode=ABAC`: what the lines of a policy file allow.
+/// ```
+/// let line = r#"{"apiVersion": "abac.authorization.kubernetes.io/v1beta1", "kind": "Policy",
+///     "spec": {"user": "ann", "namespace": "shop", "resource": "pods", "apiGroup": "*", "readonly": true}}"#;
+/// assert!(kube_api::auth::AbacAuthorizer::from_lines(&line.replace('\n', " ")).is_ok());
+/// ```
+#[derive(Debug)]
+pub struct AbacAuthorizer(Vec<Rule>);
+
+/// One rule; `*` is any, and an empty text matches nothing that has one.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Rule {
+    user: String,
+    group: String,
+    readonly: bool,
+    api_group: String,
+    resource: String,
+    namespace: String,
+    non_resource_path: String,
+}
+
+impl AbacAuthorizer {
+    /// Reads a file: an object of the kind `Policy` in each line. Empty lines and those that begin with `#` say nothing.
+    ///
+    /// # Errors
+    /// The first line that makes no sense.
+    pub fn from_lines(lines: &str) -> Result<Self, ConfigurationError> {
+        let lines = (1..).zip(lines.lines());
+        let said = lines.filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
+        let read = |(at, line): (usize, &str)| {
+            Rule::read(line).map_err(|error| ConfigurationError::Shape(format!("line {at}: {line}: {error}")))
+        };
+        said.map(read).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl Rule {
+    fn read(line: &str) -> Result<Self, String> {
+        let policy: Value = serde_json::from_str(line).map_err(|error| error.to_string())?;
+        let (version, kind) = (text(&policy, "/apiVersion"), text(&policy, "/kind"));
+        let parse = |spec: &Value| Self::deserialize(spec).map_err(|error| error.to_string());
+        let mut rule = match (version, kind) {
+            (VERSION, "Policy") => parse(policy.get("spec").unwrap_or(&Value::Null))?,
+            ("", _) => parse(&policy)?.without_version(),
+            _ => return Err(format!("no kind {kind:?} is registered for version {version:?}")),
+        };
+        if rule.user == "*" || rule.group == "*" {
+            (rule.user, rule.group) = (String::new(), AUTHENTICATED.to_owned());
+        }
+        Ok(rule)
+    }
+
+    /// Without a version, what is left out is any.
+    fn without_version(mut self) -> Self {
+        let any = || "*".to_owned();
+        if self.user.is_empty() && self.group.is_empty() {
+            self.group = any();
+        }
+        if self.namespace.is_empty() && self.resource.is_empty() {
+            self.non_resource_path = any();
+        }
+        for field in [&mut self.namespace, &mut self.resource] {
+            if field.is_empty() {
+                *field = any();
+            }
+        }
+        self.api_group = any();
+        self
+    }
+
+    fn is_about(&self, user: &User) -> bool {
+        let (by_name, by_group) = (!self.user.is_empty(), !self.group.is_empty());
+        (by_name || by_group)
+            && (!by_name || self.user == user.name)
+            && (!by_group || user.is_in(&self.group))
+    }
+
+    fn allows(&self, info: &RequestInfo) -> bool {
+        let is = |rule: &str, given: &str| rule == "*" || rule == given;
+        if self.readonly && !matches!(info.verb.as_str(), "get" | "list" | "watch") {
+            return false;
+        }
+        if info.is_resource {
+            return is(&self.namespace, &info.namespace)
+                && is(&self.resource, &info.resource)
+                && is(&self.api_group, &info.group);
+        }
+        let path = &self.non_resource_path;
+        is(path, &info.path) || path.ends_with('*') && info.path.starts_with(path.trim_end_matches('*'))
+    }
+
+    fn verbs(&self) -> &'static [&'static str] {
+        if self.readonly { &["get", "list", "watch"] } else { &["*"] }
+    }
+}
+
+#[async_trait]
+impl Authorizer for AbacAuthorizer {
+    async fn authorize(&self, attributes: &Attributes) -> Decision {
+        self.judge(&Question::new(attributes.clone())).await.into()
+    }
+
+    async fn judge(&self, question: &Question) -> Verdict {
+        let Attributes { user, info } = &question.attributes;
+        match self.0.iter().any(|rule| rule.is_about(user) && rule.allows(info)) {
+            true => Verdict::Allow(Arc::default()),
+            false => Verdict::NoOpinion("No policy matched.".into()),
+        }
+    }
+
+    async fn rules(&self, user: &User, namespace: &str) -> RuleList {
+        let is_here = |rule: &&Rule| rule.namespace == "*" || rule.namespace == namespace;
+        let mut rules = Vec::new();
+        for rule in self.0.iter().filter(|rule| rule.is_about(user)).filter(is_here) {
+            let verbs = rule.verbs().iter().copied();
+            if !rule.resource.is_empty() {
+                rules.push(PolicyRule::new(verbs.clone(), [&rule.api_group], [&rule.resource]));
+            }
+            if !rule.non_resource_path.is_empty() {
+                rules.push(PolicyRule::of_urls(verbs, [&rule.non_resource_path]));
+            }
+        }
+        RuleList::new(rules)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const POLICY: &str = r##"
+# Who may do what.
+{"apiVersion":"abac.authorization.kubernetes.io/v1beta1","kind":"Policy","spec":{"user":"ann","namespace":"*","resource":"*","apiGroup":"*"}}
+{"apiVersion":"abac.authorization.kubernetes.io/v1beta1","kind":"Policy","spec":{"group":"dev","namespace":"shop","resource":"pods","readonly":true}}
+{"apiVersion":"abac.authorization.kubernetes.io/v1beta1","kind":"Policy","spec":{"user":"*","nonResourcePath":"/healthz*"}}
+{"user":"old","namespace":"a"}
+"##;
+
+    #[tokio::test]
+    async fn security_a_line_allows_what_it_says_and_no_more() {
+        let policy = AbacAuthorizer::from_lines(POLICY).unwrap();
+        let (ann, dev, old) = (User::new("ann", ["x"]), User::new("bob", ["dev"]), User::new("old", ["x"]));
+        let pods = ["", "pods", ""];
+        for (user, verb, resource, namespace, allowed) in [
+            (&ann, "delete", ["apps", "deployments", ""], "b", true),
+            (&dev, "get", pods, "shop", true),
+            (&dev, "delete", pods, "shop", false),
+            (&dev, "get", pods, "other", false),
+            (&dev, "get", ["metrics.k8s.io", "pods", ""], "shop", false),
+            (&old, "delete", ["apps", "deployments", ""], "a", true),
+            (&old, "get", pods, "b", false),
+            (&User::anonymous(), "get", pods, "shop", false),
+        ] {
+            let question = Question::of_resource(user, verb, resource, namespace, "");
+            let verdict = policy.judge(&question).await;
+            assert_eq!(verdict.is_allowed(), allowed, "{} {verb} {resource:?} {namespace}", user.name);
+        }
+        for (user, path, allowed) in [
+            (&ann, "/version", false),
+            (&dev, "/healthz/ping", true),
+            (&dev, "/metrics", false),
+            (&User::anonymous(), "/healthz", false),
+        ] {
+            let verdict = policy.judge(&Question::of_path(user, "get", path)).await;
+            assert_eq!(verdict.is_allowed(), allowed, "{} {path}", user.name);
+        }
+        assert_eq!(
+            policy.rules(&dev, "shop").await.rules,
+            [PolicyRule::new(["get", "list", "watch"], [""], ["pods"])]
+        );
+    }
+
+    #[test]
+    fn a_line_that_makes_no_sense_is_named() {
+        for (line, reason) in [
+            ("\nuser: ann", "line 2: user: ann"),
+            (r#"{"apiVersion":"v1","kind":"Pod"}"#, "no kind \"Pod\" is registered for version \"v1\""),
+        ] {
+            let error = AbacAuthorizer::from_lines(line).unwrap_err().to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Where a request has its bearer token.
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::HeaderMap;
+use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
+
+use crate::net::node::TOKEN_PROTOCOL;
+
+/// The bearer token of a request, or else that which a browser hides among the subprotocols of a WebSocket, since it can set no other header.
+/// One that cannot be read is empty, and so nobody's. Other credentials count as none, as upstream.
+pub(super) fn bearer(headers: &HeaderMap) -> Option<String> {
+    if let Some(header) = headers.get(AUTHORIZATION) {
+        let Ok(header) = header.to_str() else { return Some(String::new()) };
+        let mut parts = header.trim().split(' ');
+        let is_bearer = parts.next().is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer"));
+        let token = parts.next().filter(|token| is_bearer && !token.is_empty());
+        if let Some(token) = token {
+            return Some(token.to_owned());
+        }
+    }
+    hidden(headers)
+}
+
+fn hidden(headers: &HeaderMap) -> Option<String> {
+    let is_socket = headers.get(UPGRADE)?.as_bytes().eq_ignore_ascii_case(b"websocket");
+    let offers = headers.get_all(SEC_WEBSOCKET_PROTOCOL).into_iter().filter_map(|value| value.to_str().ok());
+    let mut offers = offers.flat_map(|value| value.split(',')).map(str::trim);
+    let token = offers.find_map(|offer| offer.strip_prefix(TOKEN_PROTOCOL)).filter(|_| is_socket)?;
+    let token = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    Some(token.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn tokens_stand_in_two_places() {
+        let socket = "base64url.bearer.authorization.k8s.io.dG9rZW4, v5.channel.k8s.io";
+        for (authorization, upgrade, protocol, expected) in [
+            ("", "", "", None),
+            ("Bearer t", "", "", Some("t")),
+            (" bEARER t x ", "", "", Some("t")),
+            ("Bearer", "", "", None),
+            ("Bearer  t", "", "", None),
+            ("Basic dDp0", "", "", None),
+            ("Bearer \u{e9}", "", "", Some("")),
+            ("", "WebSocket", socket, Some("token")),
+            ("", "", socket, None),
+            ("", "websocket", "base64url.bearer.authorization.k8s.io.%", Some("")),
+        ] {
+            let mut headers = HeaderMap::new();
+            for (name, value) in
+                [(AUTHORIZATION, authorization), (UPGRADE, upgrade), (SEC_WEBSOCKET_PROTOCOL, protocol)]
+            {
+                if !value.is_empty() {
+                    headers.insert(name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
+                }
+            }
+            assert_eq!(bearer(&headers).as_deref(), expected, "{authorization} {protocol}");
+        }
+    }
+}

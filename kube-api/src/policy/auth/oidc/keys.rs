@@ -1,0 +1,102 @@
+//! The keys of a provider, fetched when they are first needed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::time::Instant;
+use kube_api_schema::object::text;
+use kube_api_pki::token::{PublicKey, Signed, TokenError};
+
+use crate::net::outbound::{Client, Target};
+
+/// How long one document may take.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// For how long keys are good: one that was withdrawn verifies nothing afterwards.
+const GOOD: Duration = Duration::from_secs(3600);
+/// How soon a provider is asked again, whatever tokens come.
+const PAUSE: Duration = Duration::from_secs(10);
+/// More keys than any provider has.
+const MAX_KEYS: usize = 256;
+
+/// Where a provider publishes its keys, and those that are known.
+#[derive(Debug)]
+pub(super) struct Keys {
+    issuer: String,
+    /// The document that says where the keys are.
+    document: Client,
+    known: Mutex<Known>,
+    /// Whoever asks the provider has it; others wait and find what came.
+    turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Known {
+    keys: Arc<[PublicKey]>,
+    fetched: Option<Instant>,
+    /// When the provider was last asked, and why that failed, if it did.
+    asked: Option<Instant>,
+    failure: Option<String>,
+}
+
+impl Known {
+    /// Whether one of the keys has signed a token and is recent enough.
+    fn verify(&self, signed: &Signed<'_>) -> bool {
+        let is_good = self.fetched.is_some_and(|fetched| fetched.elapsed() < GOOD);
+        is_good && self.keys.iter().any(|key| signed.is_by(key))
+    }
+}
+
+impl Keys {
+    /// `document` may stand elsewhere than the issuer says.
+    pub(super) fn new(issuer: &str, document: Target) -> Self {
+        let (issuer, document) = (issuer.to_owned(), Client::new(document));
+        Self { issuer, document, known: Mutex::default(), turn: tokio::sync::Mutex::default() }
+    }
+
+    /// Whether the provider has signed a token. A key that is not known yet is a reason to ask, but not often.
+    pub(super) async fn verify(&self, signed: &Signed<'_>) -> Result<(), TokenError> {
+        if self.known().verify(signed) {
+            return Ok(());
+        }
+        let _turn = self.turn.lock().await;
+        let mut known = self.known();
+        if !known.verify(signed) && known.asked.is_none_or(|asked| asked.elapsed() >= PAUSE) {
+            known = self.ask(known).await;
+        }
+        match known.failure {
+            _ if known.verify(signed) => Ok(()),
+            Some(reason) => Err(TokenError::Unavailable(reason)),
+            None => Err(TokenError::Signature),
+        }
+    }
+
+    fn known(&self) -> Known {
+        self.known.lock().clone()
+    }
+
+    async fn ask(&self, before: Known) -> Known {
+        let (fetched, asked) = (self.fetch().await, Some(Instant::now()));
+        let known = match fetched {
+            Ok(keys) => Known { keys, fetched: asked, asked, failure: None },
+            Err(reason) => {
+                tracing::warn!(issuer = self.issuer, reason, "the keys of a provider could not be fetched");
+                Known { asked, failure: Some(reason), ..before }
+            }
+        };
+        self.known.lock().clone_from(&known);
+        known
+    }
+
+    async fn fetch(&self) -> Result<Arc<[PublicKey]>, String> {
+        let document = self.document.document(TIMEOUT).await?;
+        if text(&document, "/issuer") != self.issuer {
+            return Err(format!("the document is that of another issuer than {:?}", self.issuer));
+        }
+        let keys = Client::new(self.document.target.referred(text(&document, "/jwks_uri"))?);
+        let keys = keys.document(TIMEOUT).await?;
+        let keys = keys.get("keys").and_then(Value::as_array).into_iter().flatten().take(MAX_KEYS);
+        Ok(keys.filter_map(PublicKey::from_jwk).collect())
+    }
+}

@@ -1,0 +1,207 @@
+use serde_json::{Value, json};
+
+use super::aggregate::due;
+use super::covers::{described, missing};
+use super::*;
+use crate::policy::auth::Question;
+use crate::catalog::view::Objects;
+
+fn rights(objects: &[(&str, Value)]) -> Rights {
+    let mut all = Objects::new(KINDS);
+    for (plural, object) in objects {
+        all.add((GROUP, plural), object.clone());
+    }
+    Rights::new(&all)
+}
+
+fn role(namespace: &str, name: &str, rules: Value) -> Value {
+    json!({"metadata": {"namespace": namespace, "name": name}, "rules": rules})
+}
+
+fn binding(namespace: &str, name: &str, role: [&str; 2], subjects: Value) -> Value {
+    let role = json!({"apiGroup": GROUP, "kind": role[0], "name": role[1]});
+    json!({"metadata": {"namespace": namespace, "name": name}, "roleRef": role, "subjects": subjects})
+}
+
+fn ask(rights: &Rights, user: &User, question: &str) -> Verdict {
+    // verb group resource namespace name, a dash for none; or verb path.
+    let words: Vec<&str> = question.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
+    let question = match words.as_slice() {
+        [verb, path] => Question::of_path(user, verb, path),
+        [verb, group, resource, namespace, name] => {
+            let (resource, part) = resource.split_once('/').unwrap_or((resource, ""));
+            Question::of_resource(user, verb, [group, resource, part], namespace, name)
+        }
+        other => panic!("{other:?}"),
+    };
+    rights.judge(&question.attributes)
+}
+
+#[test]
+fn a_rule_allows_what_it_names() {
+    let rules = json!([
+        {"verbs": ["get"], "apiGroups": [""], "resources": ["pods", "pods/log", "*/scale"]},
+        {"verbs": ["*"], "apiGroups": ["apps"], "resources": ["*"]},
+        {"verbs": ["update"], "apiGroups": ["*"], "resources": ["secrets"], "resourceNames": ["s"]},
+        {"verbs": ["get"], "nonResourceURLs": ["/a", "/b/*"]},
+        {"verbs": null, "apiGroups": null, "resources": null},
+    ]);
+    let subjects = json!([{"kind": "User", "name": "u"}]);
+    let rights = rights(&[
+        ("clusterroles", role("", "r", rules)),
+        ("clusterrolebindings", binding("", "b", ["ClusterRole", "r"], subjects)),
+    ]);
+    let user = User::new("u", [] as [&str; 0]);
+    for (question, expected) in [
+        ("get - pods n x", true),
+        ("list - pods n -", false),
+        ("get - pods/log n x", true),
+        ("get - pods/exec n x", false),
+        ("get - pods/scale n x", true),
+        ("get - scale n x", false),
+        ("get x pods n x", false),
+        ("delete apps deployments n x", true),
+        ("delete apps deployments/status n x", true),
+        ("update - secrets n s", true),
+        ("update - secrets n t", false),
+        ("update - secrets n -", false),
+        ("get /a", true),
+        ("get /a/b", false),
+        ("get /b/c/d", true),
+        ("get /b", false),
+        ("post /a", false),
+    ] {
+        assert_eq!(ask(&rights, &user, question).is_allowed(), expected, "{question}");
+    }
+}
+
+#[test]
+fn a_binding_gives_to_its_subjects_in_its_place() {
+    let rules = || json!([{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]);
+    let subjects = json!([
+        {"kind": "User", "name": "u"}, {"kind": "Group", "name": "g"}, {"kind": "ServiceAccount", "name": "s"},
+        {"kind": "ServiceAccount", "name": "t", "namespace": "m"},
+    ]);
+    let rights = rights(&[
+        ("clusterroles", role("", "all", rules())),
+        ("roles", role("n", "some", rules())),
+        ("rolebindings", binding("n", "b", ["Role", "some"], subjects.clone())),
+        ("rolebindings", binding("o", "b", ["ClusterRole", "all"], subjects)),
+        ("rolebindings", binding("p", "b", ["Role", "some"], json!([{"kind": "User", "name": "u"}]))),
+        (
+            "clusterrolebindings",
+            binding("", "b", ["ClusterRole", "gone"], json!([{"kind": "User", "name": "u"}])),
+        ),
+        ("clusterrolebindings", json!({"metadata": {"name": "broken"}, "roleRef": 1})),
+    ]);
+    let user = |name: &str, group: &str| User::new(name, [group]);
+    let allowed =
+        |user: &User, namespace| ask(&rights, user, &format!("get - pods {namespace} x")).is_allowed();
+    for (user, places) in [
+        (user("u", "x"), "no"),
+        (user("x", "g"), "no"),
+        (user("g", "u"), ""),
+        (user("system:serviceaccount:n:s", "x"), "n"),
+        (user("system:serviceaccount:o:s", "x"), "o"),
+        (user("system:serviceaccount:m:t", "x"), "no"),
+    ] {
+        for place in ["n", "o", "p", "-"] {
+            assert_eq!(allowed(&user, place), places.contains(place), "{} in {place}", user.name);
+        }
+    }
+    let verdict = ask(&rights, &user("u", "x"), "get - pods n x");
+    assert_eq!(verdict.reason(), r#"RBAC: allowed by RoleBinding "b/n" of Role "some" to User "u""#);
+    let verdict = ask(&rights, &user("u", "x"), "get - pods p x");
+    let expected = r#"RBAC: [clusterrole.rbac.authorization.k8s.io "gone" not found, role.rbac.authorization.k8s.io "some" not found]"#;
+    assert_eq!(verdict.reason(), expected);
+}
+
+#[test]
+fn rights_are_covered_by_as_many_rules_as_it_takes() {
+    let own = [
+        PolicyRule::new(["get", "list"], [""], ["pods"]),
+        PolicyRule::new(["create"], [""], ["*/scale", "secrets"]),
+        PolicyRule { resource_names: vec!["a".to_owned()], ..PolicyRule::new(["get"], [""], ["secrets"]) },
+        PolicyRule::of_urls(["get"], ["/a/*"]),
+    ];
+    let named = |name: &str| PolicyRule {
+        resource_names: vec![name.to_owned()],
+        ..PolicyRule::new(["get"], [""], ["secrets"])
+    };
+    let cases = [
+        (PolicyRule::new(["list", "get"], [""], ["pods"]), ""),
+        (PolicyRule::new(["create"], [""], ["pods/scale"]), ""),
+        (PolicyRule::of_urls(["get"], ["/a/b"]), ""),
+        (named("a"), ""),
+        (named("b"), r#"{APIGroups:[""], Resources:["secrets"], ResourceNames:["b"], Verbs:["get"]}"#),
+        (
+            PolicyRule::new(["get"], [""], ["secrets"]),
+            r#"{APIGroups:[""], Resources:["secrets"], Verbs:["get"]}"#,
+        ),
+        (
+            PolicyRule::new(["get", "watch", "delete"], [""], ["pods"]),
+            r#"{APIGroups:[""], Resources:["pods"], Verbs:["watch" "delete"]}"#,
+        ),
+        (PolicyRule::of_urls(["get"], ["/a"]), r#"{NonResourceURLs:["/a"], Verbs:["get"]}"#),
+    ];
+    for (wanted, expected) in cases {
+        assert_eq!(described(&missing(&own, std::slice::from_ref(&wanted)).unwrap()), expected, "{wanted:?}");
+    }
+    let many: Vec<String> = (0..40).map(|n| n.to_string()).collect();
+    assert!(missing(&own, &[PolicyRule::new(&many, &many, &many)]).is_err());
+}
+
+#[test]
+fn aggregated_roles_are_the_sum_of_their_parts() {
+    let rule = |verb: &str| json!({"verbs": [verb], "apiGroups": [""], "resources": ["pods"]});
+    let part = |name: &str, label: &str, rules: Value| json!({"metadata": {"name": name, "labels": {label: "true"}}, "rules": rules});
+    let sum = |name: &str, label: &str, of: &str| {
+        let mut role = part(name, label, json!([rule("stale")]));
+        role["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {of: "true"}}]});
+        role
+    };
+    // The sum of a sum comes first.
+    let roles = [
+        sum("a", "x", "to-a"),
+        sum("b", "to-a", "to-b"),
+        part("c", "to-b", json!([rule("get"), rule("get")])),
+        part("d", "to-b", json!([rule("list")])),
+    ];
+    let found = due(roles.iter());
+    let expected = json!([rule("get"), rule("list")]);
+    assert_eq!(found.iter().map(|due| due.name.as_str()).collect::<Vec<_>>(), ["a", "b"]);
+    assert!(found.iter().all(|due| json!(due.rules) == expected), "{found:?}");
+    let mut settled = roles;
+    for role in &mut settled[..2] {
+        role["rules"] = expected.clone();
+    }
+    assert_eq!(due(settled.iter()), []);
+}
+
+/// `cargo test --release -p kube-api --lib a_decision_is_quick -- --ignored --nocapture`
+#[test]
+#[ignore = "it measures"]
+fn a_decision_is_quick() {
+    let rules =
+        json!([{"verbs": ["get", "list"], "apiGroups": ["", "apps"], "resources": ["pods", "deployments"]}]);
+    let subject = |n: usize| json!([{"kind": "ServiceAccount", "name": format!("s{n}"), "namespace": "n"}]);
+    let mut objects = vec![("clusterroles", role("", "r", rules))];
+    objects.extend(
+        (0..5_000).map(|n| {
+            ("clusterrolebindings", binding("", &format!("b{n}"), ["ClusterRole", "r"], subject(n)))
+        }),
+    );
+    let rights = rights(&objects);
+    let user =
+        User::new("system:serviceaccount:n:s42", ["system:serviceaccounts", "system:serviceaccounts:n"]);
+    for verb in ["get", "delete"] {
+        let question = Question::of_resource(&user, verb, ["apps", "deployments", ""], "n", "x");
+        let (rounds, started) = (1_000_000, tokio::time::Instant::now());
+        for _ in 0..rounds {
+            std::hint::black_box(rights.judge(std::hint::black_box(&question.attributes)));
+        }
+        let each = started.elapsed() / rounds;
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("{verb}: {each:?}\n").as_bytes());
+        assert!(each < std::time::Duration::from_micros(5));
+    }
+}

@@ -1,0 +1,62 @@
+//! Changes that a cache has left to the store, for a watch that starts in the past.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+
+use futures::StreamExt;
+use kube_store::{Revision, WatchRequest};
+use kube_api_schema::error::{Error, Result};
+
+use super::change::Change;
+use super::driver::{Cache, READY_WITHIN};
+use super::filter::Filter;
+use super::state::Start;
+use super::watcher::{Delivery, Watcher};
+
+/// Which part of its budget for changes such a cache keeps itself.
+pub(super) const AT_HAND: usize = 16;
+
+impl Cache {
+    /// Begins a watch after a revision, with what the store knows of the changes that are no longer here.
+    pub async fn watch_after(
+        &self,
+        filter: Filter,
+        after: Revision,
+        bookmarks: bool,
+    ) -> Result<Watcher> {
+        let expired = match self.watch(filter.clone(), Start::After(after), bookmarks) {
+            Err(expired @ Error::Expired(_)) if self.0.replay_bytes > 0 => expired,
+            other => return other,
+        };
+        let mut watcher = self.watch(filter.clone(), Start::Now, bookmarks)?;
+        // A change, since the store tells of nothing else by itself. Those after the watcher's start it gets anyway.
+        let last = self.0.state.lock().history.last();
+        let Some(last) = last.filter(|last| *last > after) else { return Err(expired) };
+        let replay = self.replay(&filter, after, last);
+        let mut missed = tokio::time::timeout(READY_WITHIN, replay).await.ok().flatten().ok_or(expired)?;
+        missed.retain(|delivery| delivery.revision() <= watcher.revision);
+        watcher.begin_with(missed);
+        Ok(watcher)
+    }
+
+    /// The changes after a revision up to `last`; `None` if the store has forgotten them or they are beyond the budget.
+    async fn replay(&self, filter: &Filter, after: Revision, last: Revision) -> Option<VecDeque<Delivery>> {
+        let request = WatchRequest::prefix(self.0.prefix.clone()).from_revision(after + 1).with_prev();
+        let mut stream = self.0.store.watch(request).await.ok()?;
+        let (mut missed, mut room, mut revision) = (VecDeque::new(), self.0.replay_bytes, after);
+        while revision < last {
+            let response = stream.next().await?.ok()?;
+            revision = response.revision;
+            for event in response.events {
+                room =
+                    room.checked_sub(event.prev.as_ref().unwrap_or(&event.kv).bytes().max(event.kv.bytes()))?;
+                let change = Change::told_by(event, revision, |kv| self.read(kv)).ok()?;
+                let told = change.and_then(|change| Some(change.told(filter.view(&change)?)));
+                missed.extend(told.map(Delivery::Change));
+            }
+        }
+        Some(missed)
+    }
+}

@@ -1,0 +1,45 @@
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use http_body_util::BodyExt;
+use serde_json::{Value, json};
+use kube_api_schema::decode::{MediaType, decode};
+
+use super::*;
+use crate::body::Body;
+
+async fn bytes(body: Body) -> Vec<u8> {
+    body.collect().await.unwrap().to_bytes().to_vec()
+}
+
+fn response(value: &Value) -> http::Response<Body> {
+    let response =
+        http::Response::builder().status(StatusCode::CREATED).header(CONTENT_TYPE, "application/json");
+    response.body(value.to_string().into()).unwrap()
+}
+
+#[tokio::test]
+async fn an_answer_is_the_same_in_every_format() {
+    let object = json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "labels": {"b": "yes", "c": "1"}},
+        "data": {"text": "one\n\n  two: [\nthree\n", "empty": "", "number": "0x10"},
+    });
+    let formats = [
+        (Format::Yaml, MediaType::Yaml),
+        (Format::Protobuf, MediaType::Protobuf),
+        (Format::Cbor, MediaType::Cbor),
+    ];
+    for (format, media) in formats {
+        let answer = answer(format, response(&object));
+        assert_eq!(answer.headers()[CONTENT_TYPE], format.media_type());
+        assert_eq!(answer.status(), StatusCode::CREATED);
+        assert_eq!(decode(&bytes(answer.into_body()).await, media).unwrap().value, object, "{format:?}");
+    }
+}
+
+#[tokio::test]
+async fn what_has_no_message_stays_json() {
+    let object = json!({"apiVersion": "example.com/v1", "kind": "Thing"});
+    let answer = answer(Format::Protobuf, response(&object));
+    assert_eq!(answer.headers()[CONTENT_TYPE], "application/json");
+    assert_eq!(bytes(answer.into_body()).await, object.to_string().into_bytes());
+}

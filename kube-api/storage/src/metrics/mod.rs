@@ -1,0 +1,4 @@
+//! Histograms and labelled families that cost little on the request path.
+
+pub mod family;
+pub mod spread;

@@ -1,0 +1,119 @@
+//! Options of requests that change something.
+
+use serde_json::Value;
+use kube_api_schema::error::Result;
+use kube_api_schema::field::FieldError;
+use kube_api_schema::schema::FieldValidation;
+
+use super::query::{Query, invalid};
+
+/// Parameters of every write.
+#[derive(Debug, Clone)]
+#[doc(hidden)]
+pub struct WriteOptions {
+    #[doc(hidden)]
+    pub dry_run: bool,
+    #[doc(hidden)]
+    pub validation: FieldValidation,
+    /// Who is to own the fields; empty if nobody says so.
+    #[doc(hidden)]
+    pub manager: String,
+    /// Whether an applied configuration takes fields from others.
+    #[doc(hidden)]
+    pub force: bool,
+}
+
+impl WriteOptions {
+    #[doc(hidden)]
+    pub fn parse(query: &Query<'_>) -> Result<Self> {
+        Self::of_kind("CreateOptions", query, Vec::new())
+    }
+
+    /// `errors`: what else is wrong with them.
+    #[doc(hidden)]
+    pub fn of_kind(kind: &str, query: &Query<'_>, mut errors: Vec<FieldError>) -> Result<Self> {
+        let dry_run = dry_run(query.all("dryRun"), &mut errors);
+        let text = query.text("fieldValidation");
+        let validation = FieldValidation::from_parameter(text).unwrap_or_else(|| {
+            errors.push(FieldError::not_supported(
+                "fieldValidation",
+                text,
+                &["", "Ignore", "Strict", "Warn"],
+            ));
+            FieldValidation::Strict
+        });
+        invalid(kind, errors)?;
+        let (manager, force) = (query.text("fieldManager").to_owned(), query.flag("force"));
+        Ok(Self { dry_run, validation, manager, force })
+    }
+}
+
+fn dry_run<'a>(values: impl Iterator<Item = &'a str>, errors: &mut Vec<FieldError>) -> bool {
+    let values: Vec<&str> = values.collect();
+    if values.iter().any(|value| *value != "All") {
+        errors.push(FieldError::not_supported("dryRun", values.clone(), &["All"]));
+    }
+    !values.is_empty()
+}
+
+/// What a delete asks for, from the body or the parameters.
+#[derive(Debug, Clone, Default)]
+#[doc(hidden)]
+pub struct DeleteOptions {
+    #[doc(hidden)]
+    pub grace: Option<i64>,
+    #[doc(hidden)]
+    pub propagation: Option<String>,
+    #[doc(hidden)]
+    pub orphan: Option<bool>,
+    #[doc(hidden)]
+    pub uid: Option<String>,
+    #[doc(hidden)]
+    pub version: Option<String>,
+    #[doc(hidden)]
+    pub dry_run: bool,
+    /// Whether the server itself deletes what nobody may keep, so that no admission step is asked. No client can say so.
+    #[doc(hidden)]
+    pub goes_unasked: bool,
+}
+
+impl DeleteOptions {
+    #[doc(hidden)]
+    pub fn parse(query: &Query<'_>, body: Option<&Value>) -> Result<Self> {
+        let text =
+            |pointer: &str| body.and_then(|b| b.pointer(pointer)).and_then(Value::as_str).map(str::to_owned);
+        let in_query = |name: &str| query.get(name).filter(|t| !t.is_empty());
+        let grace = body.and_then(|b| b.get("gracePeriodSeconds")).and_then(Value::as_i64);
+        let named = body.and_then(|b| b.get("dryRun")).and_then(Value::as_array);
+        let named = named.into_iter().flatten().filter_map(Value::as_str);
+        let mut errors = Vec::new();
+        let options = Self {
+            grace: grace.or(query.number("gracePeriodSeconds")?),
+            propagation: text("/propagationPolicy").or(in_query("propagationPolicy").map(str::to_owned)),
+            orphan: body
+                .and_then(|b| b.get("orphanDependents"))
+                .and_then(Value::as_bool)
+                .or(in_query("orphanDependents").map(|_| query.flag("orphanDependents"))),
+            uid: text("/preconditions/uid"),
+            version: text("/preconditions/resourceVersion"),
+            dry_run: dry_run(query.all("dryRun").chain(named), &mut errors),
+            goes_unasked: false,
+        };
+        errors.extend(options.complaint());
+        invalid("DeleteOptions", errors)?;
+        Ok(options)
+    }
+
+    fn complaint(&self) -> Option<FieldError> {
+        const POLICIES: [&str; 4] = ["Foreground", "Background", "Orphan", "nil"];
+        let (path, policy) = ("propagationPolicy", self.propagation.as_deref()?);
+        if self.orphan.is_some() {
+            return Some(FieldError::invalid(
+                path,
+                policy,
+                "orphanDependents and deletionPropagation cannot be both set",
+            ));
+        }
+        (!POLICIES[..3].contains(&policy)).then(|| FieldError::not_supported(path, policy, &POLICIES))
+    }
+}

@@ -1,0 +1,63 @@
+//! Looking up built-in objects for converters that work in the background.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kube_store::{KeyValue, Store, StoreExt};
+use serde_json::Value;
+use kube_api_kinds::lookup::Lookup;
+use kube_api_schema::error::Result;
+use kube_api_kinds::kinds::{Kind, Kinds};
+
+use crate::stored::Stored;
+use crate::keys;
+
+/// What converters may look up: objects of built-in kinds, such as Services, straight from the store.
+#[derive(Debug)]
+pub struct Services {
+    store: Arc<dyn Store>,
+    dials_endpoints: bool,
+}
+
+impl Services {
+    pub fn new(store: Arc<dyn Store>, config: &crate::config::Config) -> Self {
+        Self { store, dials_endpoints: config.dial_endpoints }
+    }
+}
+
+fn kind(group: &str, plural: &str) -> Option<&'static Arc<Kind>> {
+    Kinds::builtin().iter().find(|kind| kind.group == group && kind.plural == plural)
+}
+
+fn value(kind: &Kind, found: KeyValue) -> Result<Arc<Value>> {
+    Stored::from(found).value(kind).map(Arc::new)
+}
+
+#[async_trait]
+impl Lookup for Services {
+    async fn get(
+        &self,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Arc<Value>>> {
+        let Some(kind) = kind(group, plural) else { return Ok(None) };
+        let found = self.store.get(keys::key(kind, namespace, name)).await?;
+        found.map(|found| value(kind, found)).transpose()
+    }
+
+    async fn list(&self, group: &str, plural: &str, namespace: &str) -> Result<Vec<Arc<Value>>> {
+        let Some(kind) = kind(group, plural) else { return Ok(Vec::new()) };
+        let found = self.store.list(keys::prefix(kind, namespace)).await?;
+        found.kvs.into_iter().map(|found| value(kind, found)).collect()
+    }
+
+    fn dials_endpoints(&self) -> bool {
+        self.dials_endpoints
+    }
+
+    fn suffix(&self) -> String {
+        uuid::Uuid::new_v4().simple().to_string().chars().take(5).collect()
+    }
+}

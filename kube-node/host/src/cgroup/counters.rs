@@ -1,0 +1,133 @@
+//! What cAdvisor tells of a group besides its [`Usage`](super::Usage), by the files of either version.
+
+use std::collections::BTreeMap;
+
+use super::{Hierarchies, usage::value};
+
+/// Zeros are what could not be read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// CFS periods in which the group ran, and those of them in which it was throttled.
+    pub periods: u64,
+    pub throttled_periods: u64,
+    pub throttled_nanos: u64,
+    /// CPU time per period, if that is limited, and the period, in microseconds.
+    pub quota: Option<u64>,
+    pub period: u64,
+    /// Page cache and swap in bytes.
+    pub cache: u64,
+    pub swap: u64,
+    /// Block I/O by device, as `major:minor`.
+    pub io: BTreeMap<String, BlockIo>,
+}
+
+/// What has been read from and written to one device.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BlockIo {
+    pub reads: u64,
+    pub read_bytes: u64,
+    pub writes: u64,
+    pub written_bytes: u64,
+}
+
+impl Hierarchies {
+    /// The group's counters now.
+    pub fn counters(&self, group: &str) -> Counters {
+        let read = |controller: &str, file: &str| self.text(controller, group, file);
+        if self.is_unified() { version2(read) } else { version1(read) }
+    }
+}
+
+fn version1(read: impl Fn(&str, &str) -> String) -> Counters {
+    let (cpu, memory) = (read("cpu", "cpu.stat"), read("memory", "memory.stat"));
+    let [counts, bytes] = ["io_serviced", "io_service_bytes"]
+        .map(|name| read("blkio", &format!("blkio.throttle.{name}_recursive")));
+    let of = |device: &str| {
+        let [read, write] = ["Read", "Write"].map(|kind| format!("{device} {kind}"));
+        let (reads, writes) = (value(&counts, &read), value(&counts, &write));
+        (
+            device.to_owned(),
+            BlockIo { reads, writes, read_bytes: value(&bytes, &read), written_bytes: value(&bytes, &write) },
+        )
+    };
+    Counters {
+        periods: value(&cpu, "nr_periods"),
+        throttled_periods: value(&cpu, "nr_throttled"),
+        throttled_nanos: value(&cpu, "throttled_time"),
+        quota: read("cpu", "cpu.cfs_quota_us").trim().parse().ok(),
+        period: read("cpu", "cpu.cfs_period_us").trim().parse().unwrap_or(0),
+        cache: value(&memory, "total_cache"),
+        swap: value(&memory, "total_swap"),
+        io: counts.lines().filter_map(|line| Some(of(line.split_once(" Read ")?.0))).collect(),
+    }
+}
+
+fn version2(read: impl Fn(&str, &str) -> String) -> Counters {
+    let (cpu, max) = (read("cpu", "cpu.stat"), read("cpu", "cpu.max"));
+    let (quota, period) = max.trim().split_once(' ').unwrap_or_default();
+    let of = |line: &str| {
+        let (device, pairs) = line.split_once(' ')?;
+        let number =
+            |key: &str| pairs.split(' ').find_map(|pair| pair.strip_prefix(key)?.parse().ok()).unwrap_or(0);
+        let [reads, read_bytes, writes, written_bytes] = ["rios=", "rbytes=", "wios=", "wbytes="].map(number);
+        Some((device.to_owned(), BlockIo { reads, read_bytes, writes, written_bytes }))
+    };
+    Counters {
+        periods: value(&cpu, "nr_periods"),
+        throttled_periods: value(&cpu, "nr_throttled"),
+        throttled_nanos: value(&cpu, "throttled_usec").saturating_mul(1000),
+        quota: quota.parse().ok(),
+        period: period.parse().unwrap_or(0),
+        cache: value(&read("memory", "memory.stat"), "file"),
+        swap: read("memory", "memory.swap.current").trim().parse().unwrap_or(0),
+        io: read("io", "io.stat").lines().filter_map(of).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn files<'a>(all: &'a [(&str, &str)]) -> impl Fn(&str, &str) -> String + 'a {
+        |_, file| {
+            all.iter().find(|(name, _)| *name == file).map(|(_, text)| (*text).to_owned()).unwrap_or_default()
+        }
+    }
+
+    #[test]
+    fn both_versions_count_the_same() {
+        let io = [("8:0".to_owned(), BlockIo { reads: 1, read_bytes: 512, writes: 2, written_bytes: 8192 })]
+            .into();
+        let expected = Counters {
+            periods: 9,
+            throttled_periods: 4,
+            throttled_nanos: 7000,
+            quota: Some(50_000),
+            period: 100_000,
+            cache: 70,
+            swap: 30,
+            io,
+        };
+        let one = [
+            ("cpu.stat", "nr_periods 9\nnr_throttled 4\nthrottled_time 7000\n"),
+            ("cpu.cfs_quota_us", "50000\n"),
+            ("cpu.cfs_period_us", "100000\n"),
+            ("memory.stat", "cache 1\ntotal_cache 70\ntotal_swapcached 5\ntotal_swap 30\n"),
+            ("blkio.throttle.io_serviced_recursive", "8:0 Read 1\n8:0 Write 2\n8:0 Total 3\nTotal 3\n"),
+            ("blkio.throttle.io_service_bytes_recursive", "8:0 Read 512\n8:0 Write 8192\nTotal 8704\n"),
+        ];
+        let two = [
+            ("cpu.stat", "usage_usec 5\nnr_periods 9\nnr_throttled 4\nthrottled_usec 7\n"),
+            ("cpu.max", "50000 100000\n"),
+            ("memory.stat", "anon 1\nfile_mapped 2\nfile 70\n"),
+            ("memory.swap.current", "30\n"),
+            ("io.stat", "8:0 rbytes=512 wbytes=8192 rios=1 wios=2 dbytes=0 dios=0\n"),
+        ];
+        assert_eq!([version1(files(&one)), version2(files(&two))], [expected.clone(), expected]);
+        assert_eq!(version1(files(&[("cpu.cfs_quota_us", "-1\n")])), Counters::default());
+        assert_eq!(
+            version2(files(&[("cpu.max", "max 100000\n")])),
+            Counters { period: 100_000, ..Counters::default() }
+        );
+    }
+}

@@ -1,0 +1,35 @@
+//! The seam's resources in the words of the kernel and of OCI.
+
+
+use kube_node_seam::Resources;
+
+use crate::oci;
+use crate::oci::{Cpu, HugepageLimit, Memory, Pids};
+
+/// cgroup limits in OCI's form; what is not set is not mentioned.
+pub fn limits(resources: &Resources) -> oci::Resources {
+    let huge = resources.hugepage_limits.iter();
+    let memory = resources.memory_limit.filter(|limit| *limit != 0);
+    oci::Resources {
+        devices: Vec::new(),
+        // No swap besides.
+        memory: Memory { limit: memory, swap: memory },
+        cpu: Cpu {
+            shares: resources.cpu_shares,
+            quota: resources.cpu_quota,
+            period: resources.cpu_period,
+            cpus: resources.cpuset_cpus.clone(),
+            mems: resources.cpuset_mems.clone(),
+        },
+        pids: resources.pids_limit.map(|limit| Pids { limit }),
+        hugepage_limits: huge
+            .map(|(size, limit)| HugepageLimit { page_size: page_size(size), limit: *limit })
+            .collect(),
+        unified: resources.unified.clone(),
+    }
+}
+
+/// The kernel and runtimes write `2MB` for what Kubernetes writes `2Mi`.
+pub fn page_size(size: &str) -> String {
+    size.replace('i', "B")
+}

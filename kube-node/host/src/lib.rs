@@ -1,0 +1,25 @@
+//! What the kubelet and the embedded runtime both need of a Linux host: cgroups, durable files, the kernel's features, `resolv.conf`.
+//!
+//! Its only public module is [`oci`], the OCI runtime configuration, which `kube-node` re-exports as `shim::oci`.
+
+pub mod oci;
+
+// For `kube-node` and `kube-node-runtime`, which are released together with this crate. Not a public API.
+#[doc(hidden)]
+pub mod cgroup;
+#[doc(hidden)]
+pub mod files;
+#[doc(hidden)]
+pub mod folder;
+#[doc(hidden)]
+pub mod kernel;
+#[doc(hidden)]
+pub mod private;
+#[doc(hidden)]
+pub mod resolv;
+#[doc(hidden)]
+pub mod usage;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,0 +1,37 @@
+//! `process.apparmorProfile`, which a specification can have besides its fields.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+/// The name of a container's AppArmor profile, if it has one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[doc(hidden)]
+pub struct AppArmor(pub Option<String>);
+
+impl AppArmor {
+    /// A `config.json` with this profile.
+    #[doc(hidden)]
+    pub fn join(&self, config: Vec<u8>) -> serde_json::Result<Vec<u8>> {
+        let Some(profile) = &self.0 else { return Ok(config) };
+        let mut config: Value = serde_json::from_slice(&config)?;
+        if let Some(Value::Object(process)) = config.get_mut("process") {
+            process.insert("apparmorProfile".to_owned(), profile.as_str().into());
+        }
+        serde_json::to_vec(&config)
+    }
+
+    /// The profile of a `config.json`.
+    #[doc(hidden)]
+    pub fn of(config: &[u8]) -> serde_json::Result<Self> {
+        #[derive(Deserialize)]
+        struct Config {
+            process: Process,
+        }
+        #[derive(Deserialize)]
+        struct Process {
+            #[serde(default, rename = "apparmorProfile")]
+            profile: AppArmor,
+        }
+        Ok(serde_json::from_slice::<Config>(config)?.process.profile)
+    }
+}

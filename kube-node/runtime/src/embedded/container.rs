@@ -1,0 +1,274 @@
+//! The life of a container.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kube_node_host::cgroup::resources::limits;
+use kube_node_seam::{ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, Resources, RuntimeEventKind, SandboxConfig, SecurityProfile};
+use kube_node_host::private::private_folder;
+use kube_node_host::usage::content;
+use kube_node_seam::{Error, Result};
+
+use super::record::{ContainerRecord, End, SandboxRecord};
+use super::runtime::{EmbeddedRuntime, Inner};
+use super::sandbox::{new_id, remove_folder};
+use crate::shim::Request;
+
+const SIGTERM: i32 = 15;
+const SIGKILL: i32 = 9;
+/// How long a killed process may take to end before that is an error: it hangs in the kernel.
+const KILL_LIMIT: Duration = Duration::from_secs(30);
+
+impl EmbeddedRuntime {
+    pub(super) async fn make_container(
+        &self,
+        sandbox: &str,
+        config: &ContainerConfig,
+        pod: &SandboxConfig,
+    ) -> Result<ContainerId> {
+        let found = self.inner.sandbox(sandbox)?;
+        if !found.record.ready {
+            return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
+        }
+        if let Some(what) = self.inner.too_old_for(&found.record, config) {
+            // Started by an older version, it would run the container without. The pod gets another sandbox.
+            self.halt_sandbox(sandbox).await?;
+            return Err(Error::Conflict(format!("sandbox {sandbox} is too old for {what}")));
+        }
+        let stored = |name: &str| self.inner.images.get(name).ok_or_else(|| Error::not_found("image", name));
+        let image = stored(&config.image)?;
+        let volumes = config.mounts.iter().filter_map(|mount| mount.image.as_ref());
+        let volume_images =
+            volumes.map(|one| Ok((one.image.clone(), stored(&one.image)?))).collect::<Result<_>>()?;
+        let id = new_id();
+        let log_path = if config.log_path.as_os_str().is_empty() {
+            PathBuf::new()
+        } else {
+            pod.log_dir.join(&config.log_path)
+        };
+        let empty = ContainerRecord::new(&id, &found.record, self.inner.config.clock.now());
+        let record = ContainerRecord { config: config.clone(), image, volume_images, log_path, ..empty };
+        self.inner.register(&record)?;
+        if let Err(error) = self.inner.write_bundle(&record, &found) {
+            self.delete_container(&id).await?;
+            return Err(error);
+        }
+        self.inner.publish(&record.pod_uid, RuntimeEventKind::ContainerCreated(ContainerId(id.clone())));
+        Ok(ContainerId(id))
+    }
+
+    pub(super) async fn launch_container(&self, id: &str) -> Result<()> {
+        let record = self.inner.container(id)?;
+        if record.state() != ContainerState::Created {
+            return Err(Error::Conflict(format!("container {id} has been started before")));
+        }
+        let shim = self.inner.sandbox(&record.sandbox)?.shim;
+        let started_at = self.inner.config.clock.now();
+        match shim.call(&Request::Start(self.inner.start_request(&record))).await {
+            Ok(()) => {
+                self.inner.absorb(&record.sandbox, &shim.report().await?);
+                self.inner
+                    .publish(&record.pod_uid, RuntimeEventKind::ContainerStarted(ContainerId(id.to_owned())));
+                Ok(())
+            }
+            Err(Error::Failed(message)) => {
+                let end = End {
+                    code: 128,
+                    at: started_at,
+                    reason: ContainerReason::StartError,
+                    message: message.clone(),
+                };
+                self.inner.end_container(id, end);
+                Err(Error::Failed(message))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) async fn halt_container(&self, id: &str, grace: Duration, signal: Option<&str>) -> Result<()> {
+        let Ok(record) = self.inner.container(id) else { return Ok(()) };
+        if record.state() != ContainerState::Running {
+            return Ok(());
+        }
+        let image_signal = &record.image.config.stop_signal;
+        let name = signal.or_else(|| (!image_signal.is_empty()).then_some(image_signal.as_str()));
+        if !grace.is_zero() {
+            self.signal(&record, name.and_then(signal_number).unwrap_or(SIGTERM)).await?;
+            if self.inner.wait_for_end(id, grace).await {
+                return Ok(());
+            }
+        }
+        self.signal(&record, SIGKILL).await?;
+        if self.inner.wait_for_end(id, KILL_LIMIT).await {
+            return Ok(());
+        }
+        Err(Error::Deadline(format!("container {id} was killed and has not ended")))
+    }
+
+    async fn signal(&self, record: &ContainerRecord, signal: i32) -> Result<()> {
+        let Ok(sandbox) = self.inner.sandbox(&record.sandbox) else { return Ok(()) };
+        match sandbox.shim.call(&Request::Kill { id: record.id.clone(), signal }).await {
+            Err(Error::NotFound { .. } | Error::Failed(_)) => Ok(()),
+            Err(Error::Unavailable { .. }) => {
+                self.inner.abandon(&record.sandbox);
+                Ok(())
+            }
+            other => other,
+        }
+    }
+
+    /// Writes other limits into the container's group, and notes them once they hold.
+    pub(super) async fn limit_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
+        let (record, _) = self.inner.running(id)?;
+        self.limit_group(record.cgroup, resources).await?;
+        self.inner.update_container(&id.0, |record| {
+            let linux = &mut record.config.linux;
+            linux.resources = linux.resources.changed_by(resources);
+        })
+    }
+
+    /// Writes other limits into the pod's group.
+    pub(super) async fn limit_sandbox(&self, id: &str, resources: &Resources) -> Result<()> {
+        let group = self.inner.sandbox(id)?.record.cgroup;
+        let ended: Vec<String> = {
+            let state = self.inner.state.lock();
+            let all = state.containers.values().filter(|one| one.sandbox == id && one.end.is_some());
+            all.map(|container| container.cgroup.clone()).collect()
+        };
+        // Version 1 refuses a CPU quota below that of an inner group, also of an empty one.
+        ended.iter().for_each(|group| _ = self.inner.hierarchies.remove(group));
+        self.limit_group(group, resources).await
+    }
+
+    async fn limit_group(&self, group: String, resources: &Resources) -> Result<()> {
+        let (inner, limits) = (self.inner.clone(), limits(resources));
+        let write = move || inner.hierarchies.limit(&group, &limits);
+        let written = tokio::task::spawn_blocking(write).await;
+        written
+            .map_err(|error| Error::Failed(error.to_string()))?
+            .map_err(|error| Error::Failed(error.to_string()))
+    }
+
+    pub(super) async fn delete_container(&self, id: &str) -> Result<()> {
+        self.halt_container(id, Duration::ZERO, None).await?;
+        let Ok(record) = self.inner.container(id) else { return Ok(()) };
+        if let Ok(sandbox) = self.inner.sandbox(&record.sandbox) {
+            match sandbox.shim.call(&Request::Delete { id: id.to_owned() }).await {
+                Ok(()) | Err(Error::Unavailable { .. } | Error::NotFound { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        remove_folder(self.inner.layout.container(&record.sandbox, id)).await?;
+        self.inner.state.lock().containers.remove(id);
+        self.inner.publish(&record.pod_uid, RuntimeEventKind::ContainerRemoved(ContainerId(id.to_owned())));
+        Ok(())
+    }
+}
+
+impl Inner {
+    /// What a container needs that the supervisor of its sandbox does not know, if anything.
+    fn too_old_for(&self, sandbox: &SandboxRecord, config: &ContainerConfig) -> Option<&'static str> {
+        let security = &config.linux.security;
+        let asks_for = |profile| profile != &SecurityProfile::Unconfined;
+        let apparmor = self.apparmor && asks_for(&security.apparmor) && !security.apparmor_optional;
+        let needs = [
+            ("seccomp filters", asks_for(&security.seccomp) && !security.privileged, sandbox.filters),
+            ("CDI devices", !config.cdi_devices.is_empty(), sandbox.hooks),
+            ("AppArmor profiles", apparmor, sandbox.apparmor_and_volumes),
+            (
+                "image volumes",
+                config.mounts.iter().any(|mount| mount.image.is_some()),
+                sandbox.apparmor_and_volumes,
+            ),
+        ];
+        needs.into_iter().find(|(_, needed, known)| *needed && !known).map(|(what, ..)| what)
+    }
+
+    /// Enters a new container, unless one of its name and attempt is there.
+    fn register(&self, record: &ContainerRecord) -> Result<()> {
+        self.enter(record)?;
+        let folder = self.layout.container(&record.sandbox, &record.id);
+        let saved = private_folder(&folder).and_then(|()| self.layout.save_container(record));
+        saved.map_err(|error| {
+            self.state.lock().containers.remove(&record.id);
+            Error::io(format!("create container {}", record.id))(error)
+        })
+    }
+
+    fn enter(&self, record: &ContainerRecord) -> Result<()> {
+        let mut state = self.state.lock();
+        let same = |other: &&ContainerRecord| {
+            other.sandbox == record.sandbox
+                && other.config.name == record.config.name
+                && other.config.attempt == record.config.attempt
+        };
+        if let Some(other) = state.containers.values().find(same) {
+            let ContainerConfig { name, attempt, .. } = &record.config;
+            return Err(Error::Conflict(format!(
+                "container {name:?} attempt {attempt} exists as {}",
+                other.id
+            )));
+        }
+        state.containers.insert(record.id.clone(), record.clone());
+        Ok(())
+    }
+
+    /// What a running container uses; what it has written only with its `files` counted, and 0 where these are too many.
+    pub(super) fn measure(&self, record: &ContainerRecord, files: bool) -> ContainerStats {
+        let written = || {
+            let folder = self.layout.container(&record.sandbox, &record.id);
+            ["upper", "volumes"]
+                .iter()
+                .map(|part| content(&folder.join(part)).map_or(0, |content| content.bytes))
+                .sum()
+        };
+        let usage = self.hierarchies.usage(&record.cgroup);
+        ContainerStats {
+            id: ContainerId(record.id.clone()),
+            at: self.config.clock.now(),
+            cpu_nanos: usage.cpu_nanos,
+            memory_working_set: usage.working_set,
+            memory_rss: usage.rss,
+            fs_used: if files { written() } else { 0 },
+            pids: usage.pids,
+        }
+    }
+}
+
+/// A signal's number from its name, with or without `SIG`, or from digits.
+fn signal_number(name: &str) -> Option<i32> {
+    const NAMES: [&str; 31] = [
+        "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE",
+        "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG", "XCPU", "XFSZ",
+        "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
+    ];
+    if let Ok(number) = name.parse() {
+        return (1..=64).contains(&number).then_some(number);
+    }
+    let upper = name.to_ascii_uppercase();
+    let short = upper.strip_prefix("SIG").unwrap_or(&upper);
+    if let Some(offset) = short.strip_prefix("RTMIN") {
+        return Some(34 + offset.strip_prefix('+').map_or(Some(0), |n| n.parse().ok())?);
+    }
+    let at = NAMES.iter().position(|known| *known == short)?;
+    i32::try_from(at + 1).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signals_have_names_and_numbers() {
+        for (name, expected) in [
+            ("SIGTERM", Some(15)),
+            ("term", Some(15)),
+            ("SIGQUIT", Some(3)),
+            ("9", Some(9)),
+            ("SIGRTMIN+3", Some(37)),
+            ("SIGFOO", None),
+        ] {
+            assert_eq!(signal_number(name), expected, "{name}");
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! What is kept on disk: `sandboxes/<id>/sandbox.json` and `sandboxes/<id>/containers/<id>/container.json`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use kube_node_seam::{ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStatus, NetworkStatus, SandboxConfig, SandboxId, SandboxState, SandboxStatus};
+use kube_node_host::private::{private_folder, replace};
+
+use crate::image::Image;
+use crate::shim::{Exit, Report};
+
+const SANDBOX: &str = "sandbox.json";
+const CONTAINER: &str = "container.json";
+
+/// A sandbox.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct SandboxRecord {
+    pub(super) id: String,
+    pub(super) config: SandboxConfig,
+    pub(super) created_at: Timestamp,
+    pub(super) ready: bool,
+    pub(super) cgroup: String,
+    pub(super) network: Option<NetworkStatus>,
+    /// Whether its supervisor applies seccomp filters; those of older versions do not.
+    #[serde(default)]
+    pub(super) filters: bool,
+    /// Whether it runs hooks, which containers with CDI devices may have.
+    #[serde(default)]
+    pub(super) hooks: bool,
+    /// Whether it applies AppArmor profiles, and makes image volumes and the `VOLUME`s of images.
+    #[serde(default)]
+    pub(super) apparmor_and_volumes: bool,
+    /// Whether its record was lost, and this is only here to end it.
+    #[serde(default)]
+    pub(super) lost: bool,
+}
+
+impl SandboxRecord {
+    pub(super) fn status(&self) -> SandboxStatus {
+        let ips = self.network.iter().flat_map(|network| &network.ips).map(ipnet::IpNet::addr).collect();
+        SandboxStatus {
+            id: SandboxId(self.id.clone()),
+            pod: self.config.pod.clone(),
+            attempt: self.config.attempt,
+            state: if self.ready { SandboxState::Ready } else { SandboxState::NotReady },
+            created_at: self.created_at,
+            ips,
+            labels: self.config.labels.clone(),
+            annotations: self.config.annotations.clone(),
+        }
+    }
+}
+
+/// A container.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ContainerRecord {
+    pub(super) id: String,
+    pub(super) sandbox: String,
+    pub(super) pod_uid: String,
+    pub(super) config: ContainerConfig,
+    pub(super) image: Image,
+    /// The images of its image volumes, by the references that its mounts have.
+    #[serde(default)]
+    pub(super) volume_images: BTreeMap<String, Image>,
+    pub(super) created_at: Timestamp,
+    pub(super) log_path: PathBuf,
+    pub(super) cgroup: String,
+    pub(super) started_at: Option<Timestamp>,
+    pub(super) pid: Option<i32>,
+    pub(super) end: Option<End>,
+    /// Whether its record was lost, and this is only here to end it.
+    #[serde(default)]
+    pub(super) lost: bool,
+}
+
+/// How a container ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct End {
+    pub(super) code: i32,
+    pub(super) at: Timestamp,
+    pub(super) reason: ContainerReason,
+    pub(super) message: String,
+}
+
+impl From<Exit> for End {
+    fn from(exit: Exit) -> Self {
+        let reason = match exit.code {
+            0 => ContainerReason::Completed,
+            137 if exit.oom => ContainerReason::OomKilled,
+            _ => ContainerReason::Error,
+        };
+        Self { code: exit.code, at: exit.at, reason, message: String::new() }
+    }
+}
+
+impl ContainerRecord {
+    /// A container of a sandbox that has neither a configuration nor an image yet.
+    pub(super) fn new(id: &str, sandbox: &SandboxRecord, created_at: Timestamp) -> Self {
+        Self {
+            id: id.to_owned(),
+            sandbox: sandbox.id.clone(),
+            pod_uid: sandbox.config.pod.uid.clone(),
+            config: ContainerConfig::default(),
+            image: Image::default(),
+            volume_images: BTreeMap::new(),
+            created_at,
+            log_path: PathBuf::new(),
+            cgroup: format!("{}/{id}", sandbox.cgroup),
+            started_at: None,
+            pid: None,
+            end: None,
+            lost: false,
+        }
+    }
+
+    /// The layers that it keeps from being removed.
+    pub(super) fn layers(&self) -> impl Iterator<Item = &String> {
+        self.volume_images.values().chain([&self.image]).flat_map(|image| &image.layers)
+    }
+
+    pub(super) fn state(&self) -> ContainerState {
+        match (&self.end, self.started_at) {
+            (Some(_), _) => ContainerState::Exited,
+            (None, Some(_)) => ContainerState::Running,
+            (None, None) => ContainerState::Created,
+        }
+    }
+
+    pub(super) fn status(&self) -> ContainerStatus {
+        let end = self.end.as_ref();
+        ContainerStatus {
+            id: ContainerId(self.id.clone()),
+            sandbox: SandboxId(self.sandbox.clone()),
+            name: self.config.name.clone(),
+            attempt: self.config.attempt,
+            state: self.state(),
+            created_at: self.created_at,
+            started_at: self.started_at,
+            finished_at: end.map(|end| end.at),
+            exit_code: end.map_or(0, |end| end.code),
+            reason: end.map_or(ContainerReason::None, |end| end.reason),
+            message: end.map(|end| end.message.clone()).unwrap_or_default(),
+            image: self.config.user_image.clone(),
+            image_ref: self.image.digests.first().unwrap_or(&self.image.id).clone(),
+            labels: self.config.labels.clone(),
+            annotations: self.config.annotations.clone(),
+            log_path: self.log_path.clone(),
+        }
+    }
+}
+
+/// Where things are below the data folder.
+#[derive(Clone, Debug)]
+pub(super) struct Layout {
+    pub(super) data: PathBuf,
+}
+
+impl Layout {
+    pub(super) fn sandboxes(&self) -> PathBuf {
+        self.data.join("sandboxes")
+    }
+
+    pub(super) fn sandbox(&self, id: &str) -> PathBuf {
+        self.sandboxes().join(id)
+    }
+
+    pub(super) fn containers(&self, sandbox: &str) -> PathBuf {
+        self.sandbox(sandbox).join("containers")
+    }
+
+    pub(super) fn container(&self, sandbox: &str, id: &str) -> PathBuf {
+        self.containers(sandbox).join(id)
+    }
+
+    /// The memory that a sandbox's containers share.
+    pub(super) fn shm(&self, sandbox: &str) -> PathBuf {
+        self.sandbox(sandbox).join("shm")
+    }
+
+    /// Where unreadable records go.
+    fn damaged(&self) -> PathBuf {
+        self.data.join("damaged")
+    }
+
+    pub(super) fn netns_dir(&self) -> PathBuf {
+        self.data.join("run/netns")
+    }
+
+    pub(super) fn netns(&self, sandbox: &str) -> PathBuf {
+        self.netns_dir().join(sandbox)
+    }
+
+    pub(super) fn save_sandbox(&self, record: &SandboxRecord) -> io::Result<()> {
+        replace(&self.sandbox(&record.id).join(SANDBOX), &serde_json::to_vec(record)?)
+    }
+
+    pub(super) fn save_container(&self, record: &ContainerRecord) -> io::Result<()> {
+        replace(&self.container(&record.sandbox, &record.id).join(CONTAINER), &serde_json::to_vec(record)?)
+    }
+
+    /// The ids of all sandboxes on disk, with their records where those can be read.
+    pub(super) fn load_sandboxes(&self) -> io::Result<Vec<(String, Option<SandboxRecord>)>> {
+        self.load(&self.sandboxes(), SANDBOX)
+    }
+
+    /// The same for the containers of a sandbox.
+    pub(super) fn load_containers(
+        &self,
+        sandbox: &str,
+    ) -> io::Result<Vec<(String, Option<ContainerRecord>)>> {
+        self.load(&self.containers(sandbox), CONTAINER)
+    }
+
+    /// What a supervisor noted last; `None` when there is nothing, or nothing that can be read.
+    pub(super) fn load_state(&self, sandbox: &str) -> io::Result<Option<Report>> {
+        self.read(sandbox, &self.sandbox(sandbox).join("state.json"))
+    }
+
+    fn load<T: DeserializeOwned>(&self, folder: &Path, file: &str) -> io::Result<Vec<(String, Option<T>)>> {
+        let entries = match fs::read_dir(folder) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let mut found = Vec::new();
+        for entry in entries {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                let id = entry.file_name().to_string_lossy().into_owned();
+                let record = self.read(&id, &entry.path().join(file))?;
+                if record.is_none() {
+                    tracing::error!(id, file, "there is no record; what runs of it is ended");
+                }
+                found.push((id, record));
+            }
+        }
+        Ok(found)
+    }
+
+    /// A record, unless there is none. One that is damaged is put aside.
+    fn read<T: DeserializeOwned>(&self, id: &str, path: &Path) -> io::Result<Option<T>> {
+        let text = match fs::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            text => text?,
+        };
+        let error = match serde_json::from_slice(&text) {
+            Ok(record) => return Ok(Some(record)),
+            Err(error) => error,
+        };
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let aside = self.damaged().join(format!("{id}.{name}"));
+        private_folder(&self.damaged())?;
+        fs::rename(path, &aside)?;
+        tracing::error!(path = %path.display(), aside = %aside.display(), %error, "a record is damaged and was put aside");
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_record_is_put_aside_and_does_not_hide_others() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout { data: dir.path().to_owned() };
+        assert!(layout.load_sandboxes().unwrap().is_empty());
+        for id in ["cut", "missing", "whole"] {
+            private_folder(&layout.containers(id)).unwrap();
+        }
+        fs::write(layout.sandbox("cut").join(SANDBOX), "{\"id\": \"cut\", \"conf").unwrap();
+        // As the first released version wrote it.
+        let old = r#"{"id": "whole", "config": CONFIG, "created_at": "2026-01-01T00:00:00Z", "ready": true, "cgroup": "/g", "network": null}"#;
+        let config = serde_json::to_string(&SandboxConfig::default()).unwrap();
+        fs::write(layout.sandbox("whole").join(SANDBOX), old.replace("CONFIG", &config)).unwrap();
+        let mut found = layout.load_sandboxes().unwrap();
+        found.sort_by(|one, other| one.0.cmp(&other.0));
+        let read: Vec<_> = found.iter().map(|(id, record)| (id.as_str(), record.is_some())).collect();
+        assert_eq!(read, [("cut", false), ("missing", false), ("whole", true)]);
+        assert!(
+            dir.path().join("damaged/cut.sandbox.json").exists()
+                && !layout.sandbox("cut").join(SANDBOX).exists()
+        );
+    }
+}

@@ -1,0 +1,325 @@
+//! The life of a sandbox.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
+use kube_node_host::cgroup::resources::limits;
+use kube_node_seam::{Bandwidth, DnsConfig, IdRange, NamespaceMode, Namespaces, PodNetwork, RuntimeEventKind, SandboxConfig, SandboxId, SysctlScope, sysctl_file};
+use kube_node_host::private::private_folder;
+use kube_node_seam::{Error, Result};
+
+use super::record::SandboxRecord;
+use super::runtime::{EmbeddedRuntime, Inner, Sandbox};
+use crate::shim::{self, Request, ShimClient, ShimConfig};
+
+/// How long a supervisor may take to end its pod.
+const SHUTDOWN: Duration = Duration::from_secs(10);
+
+/// A fresh name: 64 hexadecimal digits, as in other runtimes.
+pub(super) fn new_id() -> String {
+    format!("{}{}", uuid::Uuid::new_v4().simple(), uuid::Uuid::new_v4().simple())
+}
+
+impl EmbeddedRuntime {
+    pub(super) async fn make_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
+        check(config)?;
+        let id = new_id();
+        let cgroup = match config.linux.cgroup_parent.as_str() {
+            "" => format!("/kubepods/pod{}", config.pod.uid),
+            parent => parent.to_owned(),
+        };
+        let created_at = self.inner.config.clock.now();
+        let record = SandboxRecord {
+            id: id.clone(),
+            config: config.clone(),
+            created_at,
+            ready: false,
+            cgroup,
+            network: None,
+            filters: true,
+            hooks: true,
+            apparmor_and_volumes: true,
+            lost: false,
+        };
+        self.inner.write_sandbox_files(&record).map_err(Error::io(format!("create sandbox {id}")))?;
+        let shim = ShimClient::new(&self.inner.layout.sandbox(&id));
+        self.inner.state.lock().sandboxes.insert(id.clone(), Sandbox { record: record.clone(), shim });
+        match self.bring_up(&record).await {
+            Ok(()) => {
+                self.inner.publish(&config.pod.uid, RuntimeEventKind::SandboxChanged(SandboxId(id.clone())));
+                Ok(SandboxId(id))
+            }
+            Err(error) => {
+                if let Err(left) = self.delete_sandbox(&id).await {
+                    tracing::warn!(sandbox = id, error = %left, "failed sandbox not removed");
+                }
+                Err(error)
+            }
+        }
+    }
+
+    async fn bring_up(&self, record: &SandboxRecord) -> Result<()> {
+        let inner = &self.inner;
+        let linux = &record.config.linux;
+        inner
+            .hierarchies
+            .create(&record.cgroup)
+            .map_err(Error::io(format!("create cgroup {}", record.cgroup)))?;
+        let limits = limits(&linux.resources);
+        inner.hierarchies.limit(&record.cgroup, &limits).map_err(Error::io("limit the pod's cgroup"))?;
+        if linux.namespaces.ipc != NamespaceMode::Node {
+            mount_shm(&inner.layout.shm(&record.id), linux.user_namespace)
+                .map_err(Error::io("mount the pod's shared memory"))?;
+        }
+        shim::start(&inner.config.shim_program, &inner.config.shim_args, &inner.shim_config(record)).await?;
+        let network = if linux.namespaces.network == NamespaceMode::Node {
+            None
+        } else {
+            Some(inner.config.network.add(&inner.pod_network(record)).await?)
+        };
+        inner.update_sandbox(&record.id, |record| {
+            record.network = network;
+            record.ready = true;
+        })?;
+        self.follow(&record.id).await
+    }
+
+    pub(super) async fn halt_sandbox(&self, id: &str) -> Result<()> {
+        let inner = &self.inner;
+        let Ok(sandbox) = inner.sandbox(id) else { return Ok(()) };
+        let was_ready = sandbox.record.ready;
+        // On a full disk too: pods that end make room, and a restart finds the supervisor gone.
+        if let Err(error) = inner.update_sandbox(id, |record| record.ready = false) {
+            tracing::warn!(sandbox = id, %error, "the end of a sandbox was not saved");
+        }
+        match tokio::time::timeout(SHUTDOWN, sandbox.shim.call(&Request::Shutdown)).await {
+            Ok(Ok(()) | Err(Error::Unavailable { .. })) => {}
+            Ok(Err(error)) => return Err(error),
+            Err(_) => inner.hierarchies.kill(&sandbox.record.cgroup_of_shim()),
+        }
+        inner.abandon(id);
+        if sandbox.record.config.linux.namespaces.network != NamespaceMode::Node {
+            inner.config.network.remove(&inner.pod_network(&sandbox.record)).await?;
+        }
+        release_mount(&inner.layout.netns(id), |path| fs::remove_file(path))
+            .map_err(Error::io(format!("release the network namespace of {id}")))?;
+        release_mount(&inner.layout.shm(id), |path| fs::remove_dir(path))
+            .map_err(Error::io(format!("release the shared memory of {id}")))?;
+        if was_ready {
+            inner.publish(
+                &sandbox.record.config.pod.uid,
+                RuntimeEventKind::SandboxChanged(SandboxId(id.to_owned())),
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) async fn delete_sandbox(&self, id: &str) -> Result<()> {
+        let Ok(sandbox) = self.inner.sandbox(id) else { return Ok(()) };
+        self.halt_sandbox(id).await?;
+        let containers: Vec<String> = {
+            let state = self.inner.state.lock();
+            state
+                .containers
+                .values()
+                .filter(|container| container.sandbox == id)
+                .map(|container| container.id.clone())
+                .collect()
+        };
+        for container in containers {
+            self.delete_container(&container).await?;
+        }
+        self.inner.remove_cgroups(&sandbox.record).await;
+        let folder = self.inner.layout.sandbox(id);
+        remove_folder(folder).await?;
+        self.inner.state.lock().sandboxes.remove(id);
+        self.inner.publish(
+            &sandbox.record.config.pod.uid,
+            RuntimeEventKind::SandboxChanged(SandboxId(id.to_owned())),
+        );
+        Ok(())
+    }
+}
+
+impl SandboxRecord {
+    pub(super) fn cgroup_of_shim(&self) -> String {
+        let short: String = self.id.chars().take(16).collect();
+        format!("{}/shim-{short}", self.cgroup)
+    }
+}
+
+impl Inner {
+    fn write_sandbox_files(&self, record: &SandboxRecord) -> std::io::Result<()> {
+        let folder = self.layout.sandbox(&record.id);
+        private_folder(&folder)?;
+        private_folder(&self.layout.containers(&record.id))?;
+        self.layout.save_sandbox(record)?;
+        if !record.config.log_dir.as_os_str().is_empty() {
+            fs::create_dir_all(&record.config.log_dir)?;
+        }
+        let hostname = format!("{}\n", hostname(&record.config));
+        for (name, text) in [("resolv.conf", resolv_conf(&record.config.dns)), ("hostname", hostname)] {
+            fs::write(folder.join(name), text)?;
+            // Containers have these two, whatever this process makes its files by default.
+            fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o644))?;
+        }
+        Ok(())
+    }
+
+    fn shim_config(&self, record: &SandboxRecord) -> ShimConfig {
+        let linux = &record.config.linux;
+        let folder = self.layout.sandbox(&record.id);
+        let mut config =
+            ShimConfig::new(&record.id, folder, self.images.layers_dir(), record.cgroup_of_shim());
+        let host_network = linux.namespaces.network == NamespaceMode::Node;
+        config.netns = (!host_network).then(|| self.layout.netns(&record.id));
+        config.hostname = (!host_network).then(|| hostname(&record.config));
+        config.host_ipc = linux.namespaces.ipc == NamespaceMode::Node;
+        config.shared_pid = linux.namespaces.pid == NamespaceMode::Pod;
+        // Ports below 1024 and pings need no privilege in a pod's own network, as in other runtimes.
+        if !host_network {
+            config.sysctls.push(("net.ipv4.ip_unprivileged_port_start".into(), "0".into()));
+            let last = linux.user_namespace.map_or(2_147_483_647, |users| users.length.saturating_sub(1));
+            config.sysctls.push(("net.ipv4.ping_group_range".into(), format!("0 {last}")));
+        }
+        config.users = linux.user_namespace;
+        config.sysctls.extend(linux.sysctls.clone());
+        config.log_line_bytes = self.config.log_line_bytes;
+        config
+    }
+
+    pub(super) fn pod_network(&self, record: &SandboxRecord) -> PodNetwork {
+        PodNetwork {
+            pod: record.config.pod.clone(),
+            sandbox: SandboxId(record.id.clone()),
+            netns: self.layout.netns(&record.id),
+            interface: "eth0".to_owned(),
+            port_mappings: record.config.port_mappings.clone(),
+            bandwidth: Bandwidth::default(),
+            labels: record.config.labels.clone(),
+            annotations: record.config.annotations.clone(),
+        }
+    }
+
+    /// Removes the supervisor's cgroup, and the pod's when no other sandbox of the pod is left. A process takes a moment to leave its group
+    /// after it was killed.
+    async fn remove_cgroups(&self, record: &SandboxRecord) {
+        let shared = {
+            let state = self.state.lock();
+            state
+                .sandboxes
+                .values()
+                .any(|other| other.record.id != record.id && other.record.cgroup == record.cgroup)
+        };
+        let group = if shared { record.cgroup_of_shim() } else { record.cgroup.clone() };
+        if group.is_empty() {
+            return;
+        }
+        for attempt in 0..50 {
+            self.hierarchies.kill(&group);
+            match self.hierarchies.remove(&group) {
+                Ok(()) => return,
+                Err(error) if attempt == 49 => tracing::warn!(group, %error, "cgroup not removed"),
+                Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    }
+}
+
+pub(super) async fn remove_folder(folder: std::path::PathBuf) -> Result<()> {
+    let doing = format!("remove {}", folder.display());
+    match tokio::fs::remove_dir_all(folder).await {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::io(doing)(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses what this runtime cannot give, and what would change the host.
+fn check(config: &SandboxConfig) -> Result<()> {
+    let SandboxConfig { runtime_handler: handler, linux, .. } = config;
+    if !matches!(handler.as_str(), "" | "embedded") {
+        return Err(Error::Invalid(format!("RuntimeHandler {handler:?} not supported")));
+    }
+    let Namespaces { network, pid, ipc } = &linux.namespaces;
+    if linux.user_namespace.is_some() && [network, pid, ipc].contains(&&NamespaceMode::Node) {
+        return Err(Error::Invalid(
+            "a pod with a user namespace cannot use the host's network, processes or IPC".to_owned(),
+        ));
+    }
+    let is_own = |name: &&String| match SysctlScope::of(name) {
+        Some(SysctlScope::Network) => linux.namespaces.network != NamespaceMode::Node,
+        Some(SysctlScope::Ipc) => linux.namespaces.ipc != NamespaceMode::Node,
+        None => false,
+    };
+    match linux.sysctls.keys().find(|name| !is_own(name) || sysctl_file(name).is_none()) {
+        Some(name) => Err(Error::Invalid(format!("sysctl {name:?} is not in a separate kernel namespace"))),
+        None => Ok(()),
+    }
+}
+
+/// The memory that a pod's containers share, as large as in other runtimes.
+fn mount_shm(path: &Path, users: Option<IdRange>) -> std::io::Result<()> {
+    fs::create_dir(path)?;
+    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+    mount("shm", path, "tmpfs", flags, c"mode=1777,size=65536k")?;
+    let root = users.map(|users| users.host_id);
+    std::os::unix::fs::chown(path, root, root)
+}
+
+/// Takes away a mount and, by `remove`, what it was mounted at.
+fn release_mount(path: &Path, remove: fn(&Path) -> std::io::Result<()>) -> std::io::Result<()> {
+    if !path.exists() {
+        return Ok(());
+    }
+    // Not mounted is what is wanted.
+    let _unmounted = unmount(path, UnmountFlags::DETACH);
+    remove(path)
+}
+
+/// The pod's host name; with the host's network, the host's.
+pub(super) fn hostname(config: &SandboxConfig) -> String {
+    if config.hostname.is_empty() {
+        return rustix::system::uname().nodename().to_string_lossy().into_owned();
+    }
+    config.hostname.clone()
+}
+
+fn resolv_conf(dns: &DnsConfig) -> String {
+    if dns.servers.is_empty() && dns.searches.is_empty() && dns.options.is_empty() {
+        return fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+    }
+    let mut text: String = dns.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
+    for (word, values) in [("search", &dns.searches), ("options", &dns.options)] {
+        if !values.is_empty() {
+            text.push_str(&format!("{word} {}\n", values.join(" ")));
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn security_42_no_sysctl_of_the_host_is_set() {
+        let check = |name: &str, host: bool, expected: bool| {
+            let mut config = SandboxConfig::default();
+            config.linux.sysctls.insert(name.to_owned(), "1".to_owned());
+            if host {
+                config.linux.namespaces.network = NamespaceMode::Node;
+                config.linux.namespaces.ipc = NamespaceMode::Node;
+            }
+            assert_eq!(super::check(&config).is_ok(), expected, "{name}, host: {host}");
+        };
+        check("net.core.somaxconn", false, true);
+        check("net.core.somaxconn", true, false);
+        check("kernel.shmmax", false, true);
+        check("kernel.shmmax", true, false);
+        check("vm.swappiness", false, false);
+        check("net.//.//.vm.swappiness", false, false);
+    }
+}

@@ -1,0 +1,175 @@
+//! A container's configuration as an OCI runtime specification, which its supervisor reads.
+
+pub(super) mod cdi;
+mod devices;
+mod mounts;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+
+use kube_node_host::cgroup::resources::limits;
+use kube_node_seam::{ContainerConfig, ContainerSecurity, IdRange, MountPropagation, NamespaceMode};
+use kube_node_host::oci;
+use kube_node_host::oci::{Capabilities, Linux, Namespace, NamespaceKind, Process, Propagation, Root, Seccomp, Spec, User};
+
+use super::identity::Identity;
+use super::{capability, seccomp};
+use crate::image::ImageConfig;
+
+pub(super) use mounts::Storage;
+
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// What a specification is made of besides the container's own configuration.
+#[derive(Clone, Debug)]
+pub(super) struct Inputs<'a> {
+    pub(super) config: &'a ContainerConfig,
+    pub(super) image: &'a ImageConfig,
+    pub(super) identity: &'a Identity,
+    pub(super) hostname: &'a str,
+    pub(super) cgroup: &'a str,
+    /// The sandbox's folder, with `resolv.conf` and `hostname`.
+    pub(super) sandbox: &'a Path,
+    /// The process namespace to join, for shared ones and targets.
+    pub(super) pid_namespace: Option<String>,
+    /// Capabilities this process has.
+    pub(super) own_capabilities: u64,
+    /// Whether cgroups are version 2's.
+    pub(super) unified: bool,
+    /// The pod's shared memory, if it has some in common.
+    pub(super) shm: Option<PathBuf>,
+    pub(super) storage: Storage,
+}
+
+/// The specification; an error is for the user: the configuration asks for something impossible.
+pub(super) fn build(inputs: &Inputs<'_>) -> Result<Spec, String> {
+    let security = &inputs.config.linux.security;
+    inputs.storage.users.map_or(Ok(()), |users| check_users(inputs, users))?;
+    Ok(Spec {
+        oci_version: "1.0.2".to_owned(),
+        process: process(inputs)?,
+        root: Root { path: "rootfs".into(), readonly: security.readonly_rootfs },
+        mounts: mounts::mounts(inputs),
+        linux: linux(inputs)?,
+    })
+}
+
+/// Refuses what cannot be in a user namespace.
+fn check_users(inputs: &Inputs<'_>, users: IdRange) -> Result<(), String> {
+    let Identity { uid, groups, .. } = inputs.identity;
+    if let Some(id) = groups.iter().chain([uid]).find(|id| users.on_host(**id).is_none()) {
+        return Err(format!("ID {id} is not among the {} of the pod's user namespace", users.length));
+    }
+    match inputs.config.mounts.iter().find(|mount| mount.propagation == MountPropagation::Bidirectional) {
+        Some(mount) => {
+            Err(format!("{}: no mount propagates out of a user namespace", mount.container_path.display()))
+        }
+        None => Ok(()),
+    }
+}
+
+fn process(inputs: &Inputs<'_>) -> Result<Process, String> {
+    let (config, image) = (inputs.config, inputs.image);
+    let security = &config.linux.security;
+    let args = arguments(config, image);
+    if args.is_empty() {
+        return Err("no command specified".to_owned());
+    }
+    let names = capability::resolve(&security.capabilities, security.privileged, inputs.own_capabilities)?;
+    let directory =
+        [&config.working_dir, &image.working_dir].into_iter().find(|directory| !directory.is_empty());
+    let Identity { uid, gid, groups, .. } = inputs.identity;
+    Ok(Process {
+        terminal: config.tty,
+        user: User { uid: *uid, gid: *gid, additional_gids: groups.clone() },
+        args,
+        env: environment(inputs),
+        cwd: directory.map_or("/", String::as_str).into(),
+        capabilities: Capabilities {
+            bounding: names.clone(),
+            effective: names.clone(),
+            permitted: names,
+            ..Capabilities::default()
+        },
+        no_new_privileges: security.no_new_privs,
+        oom_score_adj: config.linux.resources.oom_score_adj.unwrap_or(0),
+    })
+}
+
+/// The container's filter of system calls, if it has one.
+pub(super) fn filter(spec: &Spec, security: &ContainerSecurity) -> Result<Option<Seccomp>, String> {
+    if security.privileged {
+        return Ok(None);
+    }
+    seccomp::filter(&security.seccomp, &spec.process.capabilities.bounding)
+}
+
+/// Command and arguments, as the pod and the image give them together.
+fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
+    if !config.command.is_empty() {
+        return [&config.command[..], &config.args].concat();
+    }
+    let args = if config.args.is_empty() { &image.cmd } else { &config.args };
+    [&image.entrypoint[..], args].concat()
+}
+
+fn environment(inputs: &Inputs<'_>) -> Vec<String> {
+    let mut env: Vec<(String, String)> =
+        vec![("PATH".into(), DEFAULT_PATH.into()), ("HOSTNAME".into(), inputs.hostname.into())];
+    if inputs.config.tty {
+        env.push(("TERM".into(), "xterm".into()));
+    }
+    let image = inputs
+        .image
+        .env
+        .iter()
+        .filter_map(|entry| entry.split_once('='))
+        .map(|(name, value)| (name.into(), value.into()));
+    for (name, value) in image.chain(inputs.config.envs.iter().cloned()) {
+        match env.iter_mut().find(|(known, _)| *known == name) {
+            Some(entry) => entry.1 = value,
+            None => env.push((name, value)),
+        }
+    }
+    if !env.iter().any(|(name, _)| name == "HOME") {
+        env.push(("HOME".into(), inputs.identity.home.clone()));
+    }
+    env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
+}
+
+fn linux(inputs: &Inputs<'_>) -> Result<Linux, String> {
+    let security = &inputs.config.linux.security;
+    let paths = |paths: &[String]| -> Vec<PathBuf> {
+        if security.privileged { Vec::new() } else { paths.iter().map(PathBuf::from).collect() }
+    };
+    let devices = devices::nodes(inputs)?;
+    let mut mounts = inputs.config.mounts.iter();
+    let shared = mounts.any(|mount| mount.propagation == MountPropagation::Bidirectional);
+    Ok(Linux {
+        cgroups_path: inputs.cgroup.to_owned(),
+        namespaces: namespaces(inputs),
+        masked_paths: paths(&security.masked_paths),
+        readonly_paths: paths(&security.readonly_paths),
+        resources: oci::Resources {
+            devices: devices::rules(inputs, &devices),
+            ..limits(&inputs.config.linux.resources)
+        },
+        devices,
+        rootfs_propagation: shared.then_some(Propagation::Shared),
+    })
+}
+
+/// Network, IPC and host name are those of the supervisor, which the container inherits.
+fn namespaces(inputs: &Inputs<'_>) -> Vec<Namespace> {
+    let new = |kind| Namespace { kind, path: None };
+    let mut namespaces = vec![new(NamespaceKind::Mount)];
+    if inputs.config.linux.security.namespaces.pid != NamespaceMode::Node {
+        let path = inputs.pid_namespace.as_ref().map(PathBuf::from);
+        namespaces.push(Namespace { kind: NamespaceKind::Pid, path });
+    }
+    if inputs.unified {
+        namespaces.push(new(NamespaceKind::Cgroup));
+    }
+    namespaces
+}

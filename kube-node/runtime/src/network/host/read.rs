@@ -1,0 +1,114 @@
+//! From the kernel's lists of addresses and routes to a [`HostNetwork`].
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+
+use ipnet::IpNet;
+use netlink_packet_core::NLM_F_DUMP;
+use netlink_packet_route::RouteNetlinkMessage as Message;
+use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressScope};
+use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType};
+use kube_node_host::resolv;
+use kube_node_seam::{Error, Result};
+
+use super::{Fallbacks, HostNetwork, Network, POD_INTERFACES, SHORTEST_PREFIX, starts_with_any};
+use crate::network::netlink::{Part, Socket};
+use crate::network::MESH_ROUTES;
+
+impl HostNetwork {
+    /// The networks of the calling thread's namespace, and the DNS servers of this machine. Blocks for about a millisecond.
+    ///
+    /// # Errors
+    /// When the kernel cannot be asked.
+    pub fn read() -> Result<Self> {
+        let mut host = Self::read_in(None)?;
+        host.networks.extend(resolv::remote_servers().into_iter().map(Network::Resolver));
+        Ok(host)
+    }
+
+    /// The addresses and routes of a network namespace.
+    pub(in crate::network) fn read_in(netns: Option<&Path>) -> Result<Self> {
+        let socket = Socket::open(netns, Part::Routing).map_err(Error::io("open a routing socket"))?;
+        let mut reader = Reader { socket: &socket, names: BTreeMap::new(), host: Self::default() };
+        let questions =
+            [Message::GetAddress(AddressMessage::default()), Message::GetRoute(RouteMessage::default())];
+        for question in questions {
+            let asked = socket.ask(NLM_F_DUMP, question, |answer| match answer {
+                Message::NewAddress(address) => _ = reader.address(&address),
+                Message::NewRoute(route) => _ = reader.route(&route),
+                _ => {}
+            });
+            asked.map_err(Error::io("list addresses and routes"))?;
+        }
+        Ok(reader.host)
+    }
+}
+
+struct Reader<'a> {
+    socket: &'a Socket,
+    names: BTreeMap<u32, Option<String>>,
+    host: HostNetwork,
+}
+
+impl Reader<'_> {
+    /// The name of an interface, unless it leads to pods.
+    fn interface(&mut self, index: u32) -> Option<String> {
+        let name = || self.socket.name(index).filter(|name| !starts_with_any(name, &POD_INTERFACES));
+        self.names.entry(index).or_insert_with(name).clone()
+    }
+
+    fn address(&mut self, message: &AddressMessage) -> Option<()> {
+        let find = |local: bool| {
+            message.attributes.iter().find_map(|attribute| match attribute {
+                AddressAttribute::Local(address) if local => Some(*address),
+                AddressAttribute::Address(address) if !local => Some(*address),
+                _ => None,
+            })
+        };
+        let address = find(true).or_else(|| find(false)).filter(|address| is_routable(*address))?;
+        (message.header.scope == AddressScope::Universe && address != Fallbacks::ADDRESS).then_some(())?;
+        let address = IpNet::new(address, message.header.prefix_len).ok()?;
+        let interface = self.interface(message.header.index)?;
+        self.host.networks.push(Network::Address(address, interface));
+        Some(())
+    }
+
+    fn route(&mut self, message: &RouteMessage) -> Option<()> {
+        let header = &message.header;
+        let is_ours = [MESH_ROUTES, Fallbacks::ROUTES].map(RouteProtocol::Other).contains(&header.protocol);
+        (header.kind == RouteType::Unicast && !is_ours).then_some(())?;
+        let (mut to, mut via) = (None, None);
+        for attribute in &message.attributes {
+            match attribute {
+                RouteAttribute::Destination(address) => to = ip(address),
+                RouteAttribute::Gateway(address) => via = ip(address),
+                RouteAttribute::Oif(index) => _ = self.interface(*index)?,
+                _ => {}
+            }
+        }
+        if header.destination_prefix_length < SHORTEST_PREFIX {
+            self.host.has_default_route |= header.address_family == netlink_packet_route::AddressFamily::Inet;
+            return None;
+        }
+        let to = IpNet::new(to.filter(|to| is_routable(*to))?, header.destination_prefix_length).ok()?;
+        self.host.networks.push(Network::Route(to, via));
+        Some(())
+    }
+}
+
+fn ip(address: &RouteAddress) -> Option<IpAddr> {
+    match address {
+        RouteAddress::Inet(address) => Some((*address).into()),
+        RouteAddress::Inet6(address) => Some((*address).into()),
+        _ => None,
+    }
+}
+
+fn is_routable(address: IpAddr) -> bool {
+    let is_link_local = match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    };
+    !(is_link_local || address.is_loopback() || address.is_multicast())
+}
