@@ -141,7 +141,7 @@ pub use kube_api_schema::error::{Error, FieldConflict, Result, Target};
 pub use kube_api_schema::gates::FeatureGates;
 pub use kube_api_schema::{decode, field, patch, schema, selector};
 pub use kube_api_storage::body::Body;
-pub use kube_api_storage::config::Config;
+pub use kube_api_storage::config::{Config, Webhooks};
 pub use kube_api_storage::user::User;
 pub use kube_api_storage::{encrypt, request};
 pub use kube_api_values::quantity;

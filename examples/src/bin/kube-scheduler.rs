@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use examples::{Allocator, scheduler};
-use kube_sched::framework::Registry;
+use kube_cluster::cli::{Allocator, scheduler};
+use kube_cluster::kube_sched::framework::Registry;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;

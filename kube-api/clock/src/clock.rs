@@ -55,6 +55,16 @@ impl Clock {
         Self { steps: Steps::Simulated(step), ..self }
     }
 
+    /// Whether tokio's clock is paused on this thread.
+    #[expect(clippy::disallowed_methods, reason = "the clock that a test cannot pause is the point")]
+    pub fn is_paused() -> bool {
+        let (ours, real) = (Instant::now(), std::time::Instant::now());
+        while real.elapsed().is_zero() {
+            std::hint::spin_loop();
+        }
+        ours.elapsed().is_zero()
+    }
+
     /// The time now.
     pub fn now(&self) -> Timestamp {
         self.at(Instant::now())

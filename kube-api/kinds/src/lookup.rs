@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::{Map, Value};
 use kube_api_schema::error::Result;
 use kube_api_schema::object::labels;
+use serde_json::{Map, Value};
 
 use crate::kinds::Kinds;
 
@@ -37,6 +37,11 @@ pub trait Lookup: Send + Sync {
         false
     }
 
+    /// The webhook in this process that answers for `host`, if there is one.
+    fn webhook(&self, _host: &str) -> Option<Arc<dyn Webhook>> {
+        None
+    }
+
     /// Five random letters.
     fn suffix(&self) -> String;
 
@@ -51,3 +56,30 @@ pub trait Lookup: Send + Sync {
     }
 }
 
+/// An admission or conversion webhook in the API server's process, called without a connection. Its configuration object decides as ever
+/// what it is asked, its timeout and its failure policy. A closure from the path and the review to the response is one.
+#[async_trait]
+pub trait Webhook: Send + Sync + 'static {
+    /// Answers an `AdmissionReview` or a `ConversionReview` that was posted to `path`.
+    ///
+    /// # Errors
+    /// Any text; it counts as a call that failed, not as a denial.
+    async fn review(&self, path: &str, review: Value) -> Result<Value, String>;
+}
+
+#[async_trait]
+impl<F, A> Webhook for F
+where
+    F: Fn(String, Value) -> A + Send + Sync + 'static,
+    A: Future<Output = Result<Value, String>> + Send,
+{
+    async fn review(&self, path: &str, review: Value) -> Result<Value, String> {
+        self(path.to_owned(), review).await
+    }
+}
+
+impl std::fmt::Debug for dyn Webhook {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Webhook")
+    }
+}

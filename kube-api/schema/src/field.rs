@@ -93,12 +93,7 @@ impl FieldError {
 
     /// As [`FieldError::invalid`] for a structure, which clients are shown as Go knows it.
     #[doc(hidden)]
-    pub fn invalid_struct(
-        path: impl Into<String>,
-        fields: &[&str],
-        value: &Value,
-        detail: &str,
-    ) -> Self {
+    pub fn invalid_struct(path: impl Into<String>, fields: &[&str], value: &Value, detail: &str) -> Self {
         let detail = format!("{}: {detail}", as_go(fields, value));
         Self::new(FieldErrorKind::Invalid, path, None, detail)
     }

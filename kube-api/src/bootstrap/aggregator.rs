@@ -3,17 +3,17 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use serde_json::json;
 use kube_api_kinds::apply::Live;
-use kube_api_storage::user::User;
-use kube_api_schema::error::Result;
 use kube_api_kinds::kinds::Part;
+use kube_api_schema::error::Result;
+use kube_api_storage::user::User;
+use serde_json::json;
 
+use crate::catalog::view::View;
 use crate::policy::auth::rbac::GROUP;
 use crate::policy::auth::rbac::aggregate::{Due, due};
 use crate::registry::own_options;
 use crate::registry::{Registry, Subject};
-use crate::catalog::view::View;
 
 /// How long what was written may take to show.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -54,4 +54,3 @@ async fn fill(registry: &Registry, due: &Due) -> Result<()> {
     };
     registry.change(&subject, Part::Whole, &own_options()?, make).await.map(drop)
 }
-

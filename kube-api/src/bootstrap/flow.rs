@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use kube_api_kinds::apply::Live;
-use kube_api_storage::user::User;
+use kube_api_kinds::kinds::Part;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Part;
 use kube_api_storage::request::{Query, WriteOptions};
+use kube_api_storage::user::User;
 
+use crate::catalog::view::View;
 use crate::policy::flow::due::{Change, Due, with_condition};
 use crate::policy::flow::{Flow, Plan};
 use crate::registry::{Registry, Subject};
-use crate::catalog::view::View;
 
 /// How long what was written may take to show, and how long to wait after something went wrong.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -8,15 +8,15 @@ mod roles;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
+use kube_api_kinds::apply::Live;
+use kube_api_kinds::kinds::Part;
+use kube_api_schema::decode::Decoded;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::keys;
+use kube_api_storage::user::User;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
-use kube_api_kinds::apply::Live;
-use kube_api_storage::user::User;
-use kube_api_schema::decode::Decoded;
-use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Part;
-use kube_api_storage::keys;
 
 use crate::bootstrap::advertise::{Advertiser, EndpointReconciler};
 use crate::policy::flow::Flow;
@@ -55,7 +55,8 @@ pub(crate) async fn run(
     wanted: Wanted,
 ) -> Result<(Option<Arc<Advertiser>>, Option<Flow>)> {
     let namespaces = Namespaces::default();
-    let roles = async { if wanted.has_roles { roles::reconcile(registry, &namespaces).await } else { Ok(()) } };
+    let roles =
+        async { if wanted.has_roles { roles::reconcile(registry, &namespaces).await } else { Ok(()) } };
     let flow = async { if wanted.has_flow { flow::start(registry).await.map(Some) } else { Ok(None) } };
     let endpoints = async {
         let advertiser = Advertiser::start(wanted.endpoints, registry).await;
@@ -194,7 +195,6 @@ async fn exists(registry: &Registry, subject: &Subject) -> Result<bool> {
     cache.wait_ready().await?;
     Ok(cache.near(&keys::key(kind, namespace, name)).is_some())
 }
-
 
 /// Creates an object unless there is one of its name.
 async fn ensure(registry: &Registry, plural: &str, namespace: &str, object: Value) -> Result<()> {

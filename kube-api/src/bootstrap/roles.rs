@@ -3,18 +3,18 @@
 use std::collections::HashMap;
 
 use futures::{StreamExt, stream};
-use serde_json::Value;
-use kube_api_storage::user::User;
+use kube_api_kinds::kinds::Part;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Part;
 use kube_api_schema::object::meta;
 use kube_api_storage::request::DeleteOptions;
+use kube_api_storage::user::User;
+use serde_json::Value;
 
+use crate::bootstrap::Namespaces;
 use crate::policy::auth::rbac::defaults::{Default, defaults};
 use crate::policy::auth::rbac::reconcile::{Change, change};
 use crate::policy::auth::rbac::{GROUP, KINDS};
-use crate::bootstrap::Namespaces;
 use crate::registry::own_options;
 use crate::registry::{Registry, Subject};
 

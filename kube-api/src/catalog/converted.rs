@@ -3,16 +3,15 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use kube_api_kinds::convert::Converter;
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::cache::Cache;
+use kube_api_storage::config::Config;
+use kube_api_storage::services::Services;
 use kube_store::Store;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use kube_api_storage::cache::Cache;
-use kube_api_storage::config::Config;
-use kube_api_kinds::convert::Converter;
-use kube_api_storage::services::Services;
-use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Kind;
-
 
 /// Those of one stored resource by version, each begun when somebody first asks for it. They go when any row of the resource changes.
 #[derive(Debug)]

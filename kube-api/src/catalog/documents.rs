@@ -2,9 +2,9 @@
 
 use std::sync::OnceLock;
 
-use sha2::{Digest, Sha512};
-use kube_api_storage::encode::Format;
 use kube_api_kinds::kinds::Kinds;
+use kube_api_storage::encode::Format;
+use sha2::{Digest, Sha512};
 
 use crate::catalog::aggregated::Apis;
 use crate::catalog::discovery;

@@ -4,12 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kube_api_kinds::kinds::Kind;
+use kube_api_storage::stored::Stored;
 use kube_store::Revision;
 use parking_lot::Mutex;
 use serde_json::Value;
-use kube_api_storage::stored::Stored;
-use kube_api_kinds::kinds::Kind;
-
 
 /// Objects that are kept; when there are more, all are forgotten and the wanted ones soon known again.
 const MAX_OBJECTS: usize = 512;

@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use kube_store::{KeyValue, StoreExt};
-use serde_json::{Map, Value};
 use kube_api_kinds::apply::Live;
-use kube_api_storage::cache::Cache;
 use kube_api_kinds::convert;
+use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_kinds::lookup::{Lookup, Webhook};
 use kube_api_schema::dated::Dated;
 use kube_api_schema::error::Result;
-use kube_api_kinds::kinds::{Kind, Kinds};
-use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::object;
 use kube_api_schema::object::{is_deleting, labels};
+use kube_api_storage::cache::Cache;
 use kube_api_storage::keys;
 use kube_api_storage::stored::Stored;
+use kube_store::{KeyValue, StoreExt};
+use serde_json::{Map, Value};
 
 use super::Reader;
 
@@ -134,6 +134,10 @@ impl Lookup for Reader {
 
     fn dials_endpoints(&self) -> bool {
         self.config.dial_endpoints
+    }
+
+    fn webhook(&self, host: &str) -> Option<Arc<dyn Webhook>> {
+        self.config.webhooks.get(host)
     }
 
     fn suffix(&self) -> String {

@@ -3,24 +3,24 @@
 //! When kinds come or go, another catalog takes its place as a whole ([`Served`]). A call takes one at its start and goes on with it, so
 //! that what it sees fits together. What is the same in both is carried over: watch caches go on, and so do documents.
 
+pub(crate) mod aggregated;
 mod converted;
+pub mod discovery;
 mod documents;
 mod known;
 mod lookup;
+pub mod openapi;
 mod reader;
 mod resource;
-pub(crate) mod aggregated;
-pub mod discovery;
-pub mod openapi;
-pub(crate) mod view;
 mod served;
+pub(crate) mod view;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use kube_api_storage::cache::Cache;
-use kube_api_schema::error::{Error, Result};
 use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::cache::Cache;
 
 use crate::catalog::aggregated::Apis;
 use crate::catalog::openapi::OpenApi;

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use kube_store::Store;
-use parking_lot::Mutex;
-use tokio_util::sync::CancellationToken;
+use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache;
 use kube_api_storage::cache::{Cache, Filter};
 use kube_api_storage::config::Config;
-use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_storage::keys;
 use kube_api_storage::request::ListOptions;
+use kube_store::Store;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use super::known::Known;
 use super::{Catalog, Served};
@@ -45,7 +45,13 @@ impl Reader {
     }
 
     /// What selects objects in a watch cache; an empty namespace or name selects all.
-    pub(crate) fn filter(&self, kind: &Kind, namespace: &str, name: &str, options: &ListOptions) -> Result<Filter> {
+    pub(crate) fn filter(
+        &self,
+        kind: &Kind,
+        namespace: &str,
+        name: &str,
+        options: &ListOptions,
+    ) -> Result<Filter> {
         check_fields(kind, options)?;
         let cache = self.shown(kind)?;
         let mut fields = options.fields.clone();
@@ -118,4 +124,3 @@ pub(crate) fn check_fields(kind: &Kind, options: &ListOptions) -> Result<()> {
         None => Ok(()),
     }
 }
-

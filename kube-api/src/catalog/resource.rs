@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use kube_api_storage::cache::Cache;
 use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_storage::cache::Cache;
 
 use super::converted::Converted;
 

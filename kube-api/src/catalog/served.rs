@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_storage::cache::{Cache, reader};
+use kube_api_storage::config::Config;
+use kube_api_storage::keys;
 use kube_store::Store;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use kube_api_storage::cache::{Cache, reader};
-use kube_api_storage::config::Config;
-use kube_api_kinds::kinds::{Kind, Kinds};
-use kube_api_storage::keys;
 
 use super::Catalog;
 use super::converted::Converted;

@@ -1,16 +1,16 @@
 //! Applying configurations on the server.
 
-use serde_json::Value;
 use kube_api_kinds::apply;
 use kube_api_kinds::apply::{Compared, Live, Operation, Refusal, Scope};
+use kube_api_kinds::kinds::Part;
 use kube_api_schema::decode;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Part;
 use kube_api_schema::object::meta;
 use kube_api_schema::pointer::Reach;
-use kube_api_storage::request::WriteOptions;
 use kube_api_schema::schema::{CheckError, FieldValidation};
+use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
 
 use super::{Form, Proposal, Registry, Subject, Written};
 

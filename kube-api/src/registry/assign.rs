@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
 use kube_api_kinds::apply::Live;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{field_mut, is_deleting, map_mut, meta, text};
 use kube_api_schema::pointer::Reach;
 use kube_api_storage::request::WriteOptions;
+use serde_json::{Value, json};
 
 use super::commit::Decided;
 use super::update::ATTEMPTS;

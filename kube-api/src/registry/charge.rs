@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::error::{Error, Result, Target};
+use kube_api_schema::object::meta;
+use kube_api_storage::keys;
+use kube_api_storage::stored::Stored;
 use kube_store::{
     Compare, DeleteRequest, KeyValue, Op, OpResult, PutRequest, RangeRequest, Revision, StoreExt, Swap,
     TxnRequest,
 };
 use serde_json::Value;
 use tokio::sync::Mutex;
-use kube_api_storage::stored::Stored;
-use kube_api_storage::keys;
-use kube_api_schema::error::{Error, Result, Target};
-use kube_api_kinds::kinds::Kind;
-use kube_api_schema::object::meta;
 
 use super::{Registry, Subject, stored_bytes};
 use crate::policy::admission::quota::{Change, charge, constraints, count, is_counted, uncounted};

@@ -1,12 +1,12 @@
 //! The last step of every write: what was decided goes into the store, unless somebody was faster.
 
 use bytes::Bytes;
-use kube_store::{PutRequest, Revision, Swap};
-use serde_json::Value;
-use kube_api_storage::stored::Stored;
-use kube_api_storage::keys;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object;
+use kube_api_storage::keys;
+use kube_api_storage::stored::Stored;
+use kube_store::{PutRequest, Revision, Swap};
+use serde_json::Value;
 
 use super::charge::Step;
 use super::graceful::is_finished;

@@ -1,11 +1,11 @@
 //! Creating.
 
-use serde_json::Value;
 use kube_api_schema::budget;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{clear_meta, given_version, meta, set_meta};
 use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
 
 use super::commit::Decided;
 use super::shape::address;

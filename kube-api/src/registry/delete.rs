@@ -1,15 +1,15 @@
 //! Deleting.
 
 use futures::{StreamExt, stream};
-use serde_json::{Value, json};
-use kube_api_storage::stored::Stored;
-use kube_api_storage::keys;
 use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object;
 use kube_api_schema::object::meta;
-use kube_api_storage::request::{DeleteOptions, ListOptions};
 use kube_api_schema::status;
+use kube_api_storage::keys;
+use kube_api_storage::request::{DeleteOptions, ListOptions};
+use kube_api_storage::stored::Stored;
+use serde_json::{Value, json};
 
 use super::commit::Decided;
 use super::graceful::{Fate, decide, orphans_unasked};

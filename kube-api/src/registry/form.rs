@@ -1,12 +1,12 @@
 //! What a body has to be: of the kind that its address says, and shaped as upstream's types are.
 
-use serde_json::Value;
+use kube_api_kinds::kinds::{Kind, Strategy, Subresource};
 use kube_api_schema::budget;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
-use kube_api_kinds::kinds::{Kind, Strategy, Subresource};
-use kube_api_storage::request::WriteOptions;
 use kube_api_schema::schema::{CheckError, FieldValidation, SchemaRef};
+use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
 
 use super::Proposal;
 

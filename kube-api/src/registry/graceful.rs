@@ -1,12 +1,11 @@
 //! The pure part of deleting: what becomes of an object.
 
-use serde_json::Value;
 use kube_api_clock::Clock;
 use kube_api_kinds::kinds::{Kind, Lifecycle};
 use kube_api_schema::object::{field_mut, is_deleting, meta, meta_list, set_meta};
 use kube_api_schema::pointer::Reach;
 use kube_api_storage::request::DeleteOptions;
-
+use serde_json::Value;
 
 /// What becomes of an object that is to be deleted.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,8 +1,8 @@
 //! What an update may leave out.
 
-use serde_json::Value;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{clear_meta, given_version, is_deleting, meta, set_meta};
+use serde_json::Value;
 
 use super::Subject;
 

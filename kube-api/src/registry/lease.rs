@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use kube_api_schema::error::{Error, Result};
 use kube_store::{LeaseRequest, LeaseResponse};
 use tokio::time::Instant;
-use kube_api_schema::error::{Error, Result};
 
 use super::Registry;
 

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kube_store::{Revision, StoreExt};
-use serde_json::json;
-use kube_api_storage::keys;
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::pieces::List;
 use kube_api_storage::body::Body;
 use kube_api_storage::cache;
 use kube_api_storage::cache::{Entry, Filter};
-use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Kind;
-use kube_api_schema::pieces::List;
+use kube_api_storage::keys;
 use kube_api_storage::request::{ListOptions, VersionMatch};
+use kube_store::{Revision, StoreExt};
+use serde_json::json;
 
 use super::token::Continue;
 use super::{Registry, Subject};

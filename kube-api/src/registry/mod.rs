@@ -31,24 +31,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kube_api_kinds::crd;
+use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_schema::error::{Result, Target};
+use kube_api_schema::gates::Dropped;
+use kube_api_schema::object;
+use kube_api_storage::config::Config;
+use kube_api_storage::encode::Frames;
+use kube_api_storage::encrypt::EncryptedStore;
+use kube_api_storage::user::User;
 use kube_store::{Revision, Store};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
-use kube_api_storage::user::User;
-use kube_api_storage::config::Config;
-use kube_api_kinds::crd;
-use kube_api_storage::encode::Frames;
-use kube_api_storage::encrypt::EncryptedStore;
-use kube_api_schema::error::{Result, Target};
-use kube_api_schema::gates::Dropped;
-use kube_api_kinds::kinds::{Kind, Kinds};
-use kube_api_schema::object;
 
+use crate::catalog::Reader;
 use crate::policy::admission::{Admission, Chain, Operation, Review};
 use crate::registry::allocate::Pool;
-use crate::catalog::Reader;
 
 pub(crate) use apply::Configuration;
 pub(crate) use assign::Assignment;

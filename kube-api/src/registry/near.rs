@@ -3,11 +3,11 @@
 //! miss anything reads the store (`Reader::lookup`, `Reader::all`).
 
 use bytes::Bytes;
-use kube_store::Revision;
-use kube_api_storage::stored::Stored;
-use kube_api_storage::keys;
-use kube_api_schema::error::Result;
 use kube_api_kinds::kinds::Kind;
+use kube_api_schema::error::Result;
+use kube_api_storage::keys;
+use kube_api_storage::stored::Stored;
+use kube_store::Revision;
 
 use super::{Registry, Subject};
 

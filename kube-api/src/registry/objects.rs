@@ -1,11 +1,11 @@
 //! The registry as authentication sees it.
 
 use async_trait::async_trait;
-use serde_json::Value;
-use kube_api_storage::user::User;
-use kube_api_schema::error::Result;
 use kube_api_kinds::kinds::Part;
+use kube_api_schema::error::Result;
 use kube_api_storage::request::{Query, WriteOptions};
+use kube_api_storage::user::User;
+use serde_json::Value;
 
 use super::{PatchType, Registry, Subject};
 use crate::policy::auth::Objects;

@@ -1,10 +1,10 @@
 //! Who owns the fields of what is written.
 
-use serde_json::Value;
 use kube_api_kinds::apply::{Changes, Compared, Live, Operation, Owners, Scope, Writer, created, updated};
-use kube_api_schema::error::Result;
 use kube_api_kinds::kinds::{Kind, Part};
+use kube_api_schema::error::Result;
 use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
 
 use super::{Registry, Subject};
 

@@ -1,15 +1,15 @@
 //! Patching.
 
 use bytes::Bytes;
-use serde_json::Value;
 use kube_api_kinds::apply::Live;
+use kube_api_kinds::kinds::Part;
 use kube_api_schema::budget;
 use kube_api_schema::decode;
 use kube_api_schema::decode::MediaType;
 use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Part;
 use kube_api_schema::patch::{PatchError, json_patch, merge_patch, strategic_merge};
 use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
 
 use super::{Form, Proposal, Registry, Subject, Written};
 
@@ -103,7 +103,11 @@ fn refused(form: &Form<'_>, name: &str, error: &PatchError) -> Error {
             kind: form.kind.to_owned(),
             group: form.group.to_owned(),
             name: name.to_owned(),
-            errors: vec![kube_api_schema::field::FieldError::invalid("patch", Value::Null, error.to_string())],
+            errors: vec![kube_api_schema::field::FieldError::invalid(
+                "patch",
+                Value::Null,
+                error.to_string(),
+            )],
         },
         other => Error::bad_request(other),
     }

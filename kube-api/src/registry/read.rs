@@ -1,11 +1,11 @@
 //! Reading one object.
 
-use kube_store::{RangeRequest, StoreExt};
-use kube_api_storage::keys;
+use kube_api_kinds::kinds::Kind;
 use kube_api_schema::dated::Dated;
 use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Kind;
+use kube_api_storage::keys;
 use kube_api_storage::stored::Stored;
+use kube_store::{RangeRequest, StoreExt};
 
 use super::{Registry, Subject};
 
@@ -41,5 +41,4 @@ impl Registry {
             None => Ok((found.revision >= known.revision).then_some(known)),
         }
     }
-
 }

@@ -1,16 +1,16 @@
 //! The first steps of every write: a body is what its address says, looks as upstream's types do, and says what was left out.
 
 use bytes::Bytes;
-use serde_json::Value;
-use serde_json::value::RawValue;
 use kube_api_kinds::apply::{Owners, take_given};
+use kube_api_kinds::kinds::Kind;
 use kube_api_schema::budget;
 use kube_api_schema::decode::{Decoded, MediaType, decode};
 use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Kind;
 use kube_api_schema::object::{meta, meta_mut, set_meta};
-use kube_api_storage::request::WriteOptions;
 use kube_api_schema::schema::{CheckError, Fault};
+use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::{Form, Registry, Subject};
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
-use tokio::time::Sleep;
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache::{Cache, Delivery, Filter, Start, Told, Watcher};
 use kube_api_storage::encode::Frames;
-use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Kind;
 use kube_api_storage::request::{ListOptions, VersionMatch};
+use tokio::time::Sleep;
 
 use super::{Registry, Subject};
 use crate::server::present::Presenter;

@@ -3,10 +3,9 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use kube_api_schema::error::{Error, Result};
 use kube_store::Revision;
 use serde_json::{Value, json};
-use kube_api_schema::error::{Error, Result};
-
 
 /// Where the next page begins.
 #[derive(Debug, Clone, PartialEq, Eq)]

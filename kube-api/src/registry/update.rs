@@ -1,13 +1,12 @@
 //! Changing an object: one loop of read, change, check, compare and swap for updates, patches and every part of an object.
 
-
-use kube_api_storage::stored::Stored;
 use kube_api_kinds::apply::{Live, settled};
+use kube_api_kinds::kinds::Part;
 use kube_api_schema::budget;
 use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Part;
 use kube_api_schema::object::{clear_meta, given_version, meta};
 use kube_api_storage::request::WriteOptions;
+use kube_api_storage::stored::Stored;
 
 use super::commit::Decided;
 use super::inherit::inherit;

@@ -4,15 +4,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kube_api_kinds::apply::{Changes, Compared, Scope};
+use kube_api_kinds::convert;
+use kube_api_kinds::kinds::{Kind, Part};
+use kube_api_schema::error::Result;
+use kube_api_schema::object;
+use kube_api_storage::cache::Entry;
+use kube_api_storage::stored::Stored;
 use kube_store::{KeyValue, Revision};
 use serde_json::Value;
-use kube_api_storage::stored::Stored;
-use kube_api_kinds::apply::{Changes, Compared, Scope};
-use kube_api_storage::cache::Entry;
-use kube_api_kinds::convert;
-use kube_api_schema::error::Result;
-use kube_api_kinds::kinds::{Kind, Part};
-use kube_api_schema::object;
 
 use super::{Registry, stored_bytes};
 

@@ -1,10 +1,9 @@
 //! What a write made.
 
 use bytes::Bytes;
+use kube_api_schema::object;
 use kube_store::Revision;
 use serde_json::Value;
-use kube_api_schema::object;
-
 
 /// See the module.
 #[derive(Debug)]

@@ -9,19 +9,19 @@ use futures::StreamExt;
 use http::header::{CONNECTION, HeaderValue, LOCATION};
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyStream;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::body::Body;
+use kube_api_storage::request::Verb;
+use kube_api_storage::user::InProcess;
 use tokio::sync::OwnedSemaphorePermit;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
-use kube_api_storage::user::InProcess;
-use kube_api_storage::body::Body;
-use kube_api_schema::error::{Error, Result};
-use kube_api_storage::request::Verb;
 
 use super::call::{Call, Incoming, timed_out};
 use super::{ApiServer, Inner, answer};
 use crate::catalog::aggregated::{Api, Backend, identity_headers};
-use crate::policy::flow::Seat;
 use crate::net::node::{NodeBody, NodeError, asks_for_upgrade, drop_identity, drop_token};
+use crate::policy::flow::Seat;
 
 impl ApiServer {
     /// Leaves one version of an API group to a service in this process, from when this returns: an aggregated API without another server.
@@ -155,8 +155,8 @@ fn handed_over(call: Call, body: Bytes) -> Request<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kube_api_storage::user::User;
     use kube_api_storage::request::{Accept, Offer, RequestInfo};
+    use kube_api_storage::user::User;
 
     #[test]
     fn security_05_a_service_in_this_process_gets_no_token() {

@@ -7,11 +7,10 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, VARY};
 use http::{HeaderValue, Response, StatusCode};
-use serde_json::Value;
-use kube_api_storage::body::{Body, Pieces};
 use kube_api_schema::error::Error;
 use kube_api_schema::pieces::PIECE;
-
+use kube_api_storage::body::{Body, Pieces};
+use serde_json::Value;
 
 /// How many warnings an answer has at most.
 const MAX_WARNINGS: usize = 64;

@@ -5,38 +5,41 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use http::{Request, Response};
+use kube_api_kinds::kinds::Kinds;
+use kube_api_pki::pki::Identity;
+use kube_api_schema::error::Result;
+use kube_api_storage::body::Body;
+use kube_api_storage::config::Config;
+use kube_api_storage::encrypt::{EncryptedStore, Encryption};
+use kube_api_storage::reload;
+use kube_api_storage::reload::{Reloads, Watched};
+use kube_api_storage::survey::Survey;
 use kube_store::Store;
 use tokio::sync::watch;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
-use kube_api_storage::body::Body;
-use kube_api_storage::config::Config;
-use kube_api_storage::encrypt::{EncryptedStore, Encryption};
-use kube_api_schema::error::Result;
-use kube_api_kinds::kinds::Kinds;
-use kube_api_pki::pki::Identity;
-use kube_api_storage::reload;
-use kube_api_storage::reload::{Reloads, Watched};
-use kube_api_storage::survey::Survey;
 
 use super::closing::Closing;
 use super::components::Here;
 use super::heavy::Heavy;
 use super::inflight::InFlight;
 use super::{ApiServer, Inner};
-use crate::policy::admission::{Admission, AdmissionConfig, Lineup, PodSecurityConfig};
 use crate::bootstrap::advertise::EndpointReconciler;
-use crate::extension::aggregate;
+use crate::bootstrap::{self, Aggregator, Wanted, part};
 use crate::catalog::aggregated::{Api, InProcessService};
+use crate::extension::aggregate;
 use crate::extension::aggregate::Trust;
+use crate::net::node::NodeConnector;
+use crate::net::serve::FrontProxies;
+use crate::policy::admission::{Admission, AdmissionConfig, Lineup, PodSecurityConfig};
 use crate::policy::audit::{AuditSink, Auditing, Policy};
 use crate::policy::auth;
-use crate::policy::auth::{Authentication, Authenticator, AuthorizationFile, AuthorizationMode, AuthorizationStep, Authorizer, RequestHeaders};
-use crate::bootstrap::{self, Aggregator, Wanted, part};
-use crate::server::metrics::{MeasuredStore, Metrics};
-use crate::net::node::NodeConnector;
+use crate::policy::auth::{
+    Authentication, Authenticator, AuthorizationFile, AuthorizationMode, AuthorizationStep, Authorizer,
+    RequestHeaders,
+};
 use crate::registry::Registry;
-use crate::net::serve::FrontProxies;
+use crate::server::metrics::{MeasuredStore, Metrics};
 
 /// Builds an [`ApiServer`].
 #[derive(Debug)]
@@ -312,9 +315,16 @@ impl Builder {
         let wanted = Wanted { has_roles, has_flow: self.has_flow, endpoints: self.endpoints };
         let (advertiser, flow) = part("objects", bootstrap::run(&registry, wanted)).await?;
         let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;
-        let authorizer = auth::start(&mut registry.admission, &registry.reader, &self.steps, self.authorizer, self.steps_file);
+        let authorizer = auth::start(
+            &mut registry.admission,
+            &registry.reader,
+            &self.steps,
+            self.authorizer,
+            self.steps_file,
+        );
         let authorizer = part("authorization", authorizer).await?;
-        part("admission", self.admission.complete(&mut registry.admission, &registry.reader, &authorizer)).await?;
+        part("admission", self.admission.complete(&mut registry.admission, &registry.reader, &authorizer))
+            .await?;
         let aggregator = has_roles.then(|| Aggregator::new(&registry));
         let registry = Arc::new(registry);
         part("definitions", crate::extension::crd::start(&registry)).await?;

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Response;
-use tokio_util::sync::CancellationToken;
 use kube_api_storage::body::Body;
+use tokio_util::sync::CancellationToken;
 
 use super::ApiServer;
 

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use http::{Response, StatusCode};
 use jiff::Timestamp;
-use serde_json::{Value, json};
-use kube_api_storage::body::Body;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use kube_api_storage::body::Body;
 use kube_api_storage::request::{ListOptions, Verb};
+use serde_json::{Value, json};
 
 use super::call::Call;
 use super::{Inner, answer};
-use crate::registry::Subject;
 use crate::catalog::check_fields;
+use crate::registry::Subject;
 
 const WARNING: &str = "v1 ComponentStatus is deprecated in v1.19+";
 

@@ -1,7 +1,7 @@
 //! Sessions with what runs in the cluster are admitted as writes are.
 
-use serde_json::{Map, Value};
 use kube_api_schema::error::Result;
+use serde_json::{Map, Value};
 
 use super::Inner;
 use super::call::Call;

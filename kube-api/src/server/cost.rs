@@ -99,5 +99,6 @@ async fn writes_with_and_without_owners() {
         subresource: "",
         time: "2026-01-02T03:04:05Z".to_owned(),
     };
-    each("owners of a new pod", async |_| kube_api_kinds::apply::created(&object, &scope, &writer).len()).await;
+    each("owners of a new pod", async |_| kube_api_kinds::apply::created(&object, &scope, &writer).len())
+        .await;
 }

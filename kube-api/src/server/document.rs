@@ -1,20 +1,20 @@
 //! Paths that are no resources: discovery, version, health, metrics, keys.
 
 use http::{HeaderValue, Response, StatusCode};
-use serde_json::{Value, json};
-use kube_api_storage::body::Body;
-use kube_api_storage::encode::Format;
-use kube_api_schema::error::{Error, Result};
 use kube_api_kinds::kinds::GroupVersion;
-use kube_api_storage::request::{Accept, Offer, accepts_gzip, preferred};
-use kube_api_storage::encode;
+use kube_api_schema::error::{Error, Result};
 use kube_api_schema::level;
+use kube_api_storage::body::Body;
+use kube_api_storage::encode;
+use kube_api_storage::encode::Format;
+use kube_api_storage::request::{Accept, Offer, accepts_gzip, preferred};
+use serde_json::{Value, json};
 
 use super::call::Call;
 use super::{Inner, answer};
 use crate::catalog::Catalog;
-use crate::catalog::openapi::Document;
 use crate::catalog::discovery;
+use crate::catalog::openapi::Document;
 
 /// Aggregated discovery, and what says so in a type of any format.
 const AGGREGATED: [(Format, &str); 4] = [

@@ -24,4 +24,3 @@ impl ApiServer {
         PROXY.get_or_init(|| Box::new(move |host, port| Some(tunnel(host, port)?.map_ok(boxed).boxed())));
     }
 }
-

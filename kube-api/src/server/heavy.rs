@@ -4,11 +4,11 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::keys;
 use kube_api_storage::request::Verb;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 
 use super::call::{Call, timed_out};
 use crate::registry::Registry;

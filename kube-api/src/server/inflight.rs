@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::config::Config;
+use kube_api_storage::request::{RequestInfo, Verb};
+use kube_api_storage::user::User;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use kube_api_storage::user::User;
-use kube_api_storage::config::Config;
-use kube_api_schema::error::{Error, Result};
-use kube_api_storage::request::{RequestInfo, Verb};
-
 
 /// Parts of objects that are streams.
 const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];

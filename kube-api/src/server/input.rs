@@ -1,14 +1,14 @@
 //! What the body of a request says.
 
 use bytes::Bytes;
+use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::notes;
 use kube_api_schema::decode;
 use kube_api_schema::decode::{Decoded, MediaType};
 use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Kind;
-use kube_api_storage::request::{DeleteOptions, Offer};
 use kube_api_schema::schema;
 use kube_api_schema::schema::FieldValidation;
+use kube_api_storage::request::{DeleteOptions, Offer};
 
 use super::call::Call;
 use crate::registry::{PatchType, Proposal};

@@ -20,15 +20,21 @@ impl ApiServer {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use std::sync::Arc;
     ///
-    /// use kube_api::kinds::{Kind, Kinds, StorageKey};
+    /// use kube_api::kinds::Kind;
+    /// use serde_json::json;
     ///
+    /// let spec = json!({"type": "object", "properties": {"text": {"type": "string", "maxLength": 80}}});
+    /// let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
+    /// let notes = Kind::from_crd(&json!({
+    ///     "metadata": {"name": "notes.example.com"},
+    ///     "spec": {
+    ///         "group": "example.com", "scope": "Namespaced", "names": {"kind": "Note", "plural": "notes"},
+    ///         "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+    ///     },
+    /// }))?;
     /// let server = kube_api::ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).build().await?;
-    /// let map = Kinds::builtin().find("", "v1", "configmaps").ok_or("it is built in")?;
-    /// let group = "example.com";
-    /// let storage = StorageKey { group: group.into(), plural: "notes".into(), version: "v1".into() };
-    /// let note = Kind { group: group.into(), kind: "Note".into(), plural: "notes".into(), storage, ..Kind::clone(map) };
-    /// server.add_kinds([note]);
-    /// assert!(server.kinds().find(group, "v1", "notes").is_some());
+    /// server.add_kinds(notes);
+    /// assert!(server.kinds().find("example.com", "v1", "notes").is_some());
     /// # Ok(())
     /// # }
     /// ```

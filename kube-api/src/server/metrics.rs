@@ -11,10 +11,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::{HeaderValue, Method, Response};
-use prometheus_client::registry::Registry;
-use kube_api_storage::body::Body;
 use kube_api_kinds::kinds::Kinds;
+use kube_api_storage::body::Body;
 use kube_api_storage::request::{RequestInfo, Verb};
+use prometheus_client::registry::Registry;
 
 use crate::net::outbound;
 use crate::net::serve::{METRICS_CONTENT_TYPE, metrics_text};

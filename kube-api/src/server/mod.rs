@@ -6,9 +6,9 @@ mod builder;
 mod call;
 mod closing;
 mod components;
+mod connect;
 #[cfg(test)]
 mod cost;
-mod connect;
 mod document;
 mod egress;
 mod health;
@@ -35,19 +35,19 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt;
-use tower::Service;
-use kube_api_storage::user::{InProcess, User};
 use kube_api_storage::body::Body;
+use kube_api_storage::user::{InProcess, User};
+use tower::Service;
 
 pub use builder::Builder;
 
 use crate::bootstrap::advertise::Advertiser;
+use crate::net::node::NodeConnector;
 use crate::policy::audit::Auditing;
 use crate::policy::auth::{Authenticator, Authorizer};
 use crate::policy::flow::Flow;
-use crate::server::metrics::Metrics;
-use crate::net::node::NodeConnector;
 use crate::registry::Registry;
+use crate::server::metrics::Metrics;
 
 /// A Kubernetes API server: a [`tower::Service`] over HTTP requests. Cheap to clone; what it runs in the background ends
 /// with the last clone.

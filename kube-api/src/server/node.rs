@@ -10,17 +10,17 @@ use http::header::{ACCEPT, CONNECTION, HeaderValue};
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, BodyStream, Limited};
-use serde_json::Value;
-use kube_api_storage::body::Body;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use kube_api_storage::body::Body;
 use kube_api_storage::request::{Query, RequestInfo, Verb};
+use serde_json::Value;
 
 use super::call::{Call, Incoming};
 use super::{Inner, answer};
-use crate::policy::admission::AuditAnnotations;
 use crate::net::node::{NodeAddress, NodeBody, NodeError, asks_for_upgrade, forward};
+use crate::policy::admission::AuditAnnotations;
 
 use super::socket::{self, Socket};
 use path::agent_path;
@@ -169,10 +169,10 @@ mod tests {
 
     use super::*;
     use crate::policy::admission::{Admission, Review};
+    use crate::server::ApiServer;
     use kube_api_kinds::lookup::Lookup;
     use kube_api_kinds::notes;
     use kube_api_storage::user::User;
-    use crate::server::ApiServer;
 
     #[derive(Debug)]
     struct Careful;

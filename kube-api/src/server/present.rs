@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kube_store::Revision;
-use serde_json::{Value, json};
+use kube_api_clock::Clock;
+use kube_api_kinds::kinds::Kind;
+use kube_api_kinds::table::{IncludeObject, partial_list, partial_object, row, table};
 use kube_api_storage::body::Body;
 use kube_api_storage::cache::Told;
-use kube_api_clock::Clock;
 use kube_api_storage::encode;
 use kube_api_storage::encode::{Format, Frames, Heading};
-use kube_api_kinds::kinds::Kind;
 use kube_api_storage::request::{Accept, Form};
-use kube_api_kinds::table::{IncludeObject, partial_list, partial_object, row, table};
+use kube_store::Revision;
+use serde_json::{Value, json};
 
 use crate::registry::Page;
 

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
+use kube_api_kinds::table::IncludeObject;
+use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
 use kube_api_storage::encode::Format;
-use kube_api_schema::error::{Error, Result};
 use kube_api_storage::request::{Form, ListOptions};
-use kube_api_kinds::table::IncludeObject;
 
 use super::call::Call;
 use super::{Inner, answer};
-use crate::server::present::Presenter;
 use crate::registry::{Page, Subject};
+use crate::server::present::Presenter;
 
 /// What a watch can be had in.
 const STREAMS: &str = "application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch";

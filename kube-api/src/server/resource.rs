@@ -2,18 +2,18 @@
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use kube_api_storage::body::Body;
-use kube_api_schema::error::{Error, Result};
 use kube_api_kinds::kinds::{Kind, Part};
+use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
+use kube_api_storage::body::Body;
 use kube_api_storage::request::{ListOptions, RequestInfo, Verb};
 
 use super::call::Call;
 use super::input::{delete_options, parse};
 use super::{Inner, answer, write};
-use crate::registry::{PatchType, Subject};
 use crate::registry::subresource;
 use crate::registry::subresource::Input;
+use crate::registry::{PatchType, Subject};
 
 /// Refuses an address that a kind does not have, or a verb that makes no sense there. Across all namespaces one can only read.
 fn check_place(info: &RequestInfo, kind: &Kind) -> Result<()> {

@@ -12,12 +12,12 @@ use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::body::Body;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
-use kube_api_storage::body::Body;
-use kube_api_schema::error::{Error, Result};
 
 use crate::net::node::relay::linger;
 

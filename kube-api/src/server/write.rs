@@ -1,11 +1,11 @@
 //! What is special about requests that write: who owns the fields, and that whoever creates by them may create.
 
 use bytes::Bytes;
+use kube_api_kinds::kinds::Part;
 use kube_api_kinds::notes;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
-use kube_api_kinds::kinds::Part;
 use kube_api_schema::object::{given_version, is_deleting};
 use kube_api_storage::request::{Verb, WriteOptions};
 

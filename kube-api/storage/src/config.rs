@@ -1,14 +1,36 @@
 //! Settings.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
 use kube_api_clock::Clock;
+use kube_api_kinds::lookup::Webhook;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::gates::FeatureGates;
 
+/// Webhooks by host.
+#[derive(Debug, Clone, Default)]
+pub struct Webhooks(BTreeMap<String, Arc<dyn Webhook>>);
+
+// `Config` was released as unwind safe, and a shared handler has no state that a panic of the caller leaves half-changed.
+impl std::panic::UnwindSafe for Webhooks {}
+impl std::panic::RefUnwindSafe for Webhooks {}
+
+impl Webhooks {
+    /// Lets `webhook` answer for `host`.
+    pub fn insert(&mut self, host: impl Into<String>, webhook: Arc<dyn Webhook>) {
+        self.0.insert(host.into(), webhook);
+    }
+
+    /// The webhook that answers for `host`.
+    pub fn get(&self, host: &str) -> Option<Arc<dyn Webhook>> {
+        self.0.get(host).cloned()
+    }
+}
 
 /// Settings of an `ApiServer`.
 #[derive(Debug, Clone)]
@@ -64,6 +86,8 @@ pub struct Config {
     /// Whether webhooks and aggregated servers are dialled at an endpoint of their Service instead of its address, for a machine without a
     /// proxy for Services. Default: no.
     pub dial_endpoints: bool,
+    /// Admission and conversion webhooks in this process, by the host that they stand for: `NAME.NAMESPACE.svc`, or that of a URL. Default: none.
+    pub webhooks: Webhooks,
     /// Whether objects can be had and sent as CBOR, too, which is an alpha feature of Kubernetes (`CBORServingAndStorage`). Default: no.
     pub cbor: bool,
     /// Which fields that are not stable are kept. Default: about as upstream, see [`FeatureGates`].
@@ -100,6 +124,7 @@ impl Default for Config {
             gzip_from_bytes: 128 * 1024,
             node_address_types: ["InternalIP", "Hostname", "ExternalIP"].map(str::to_owned).into(),
             dial_endpoints: false,
+            webhooks: Webhooks::default(),
             cbor: false,
             feature_gates: FeatureGates::default(),
             clock: Clock::system(),

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kind;
 
-
 /// The prefix of a kind's keys, or of one namespace of it.
 pub fn prefix(kind: &Kind, namespace: &str) -> Bytes {
     key(kind, namespace, "")

@@ -3,25 +3,26 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_kinds::lookup::{Lookup, Webhook};
+use kube_api_schema::error::Result;
 use kube_store::{KeyValue, Store, StoreExt};
 use serde_json::Value;
-use kube_api_kinds::lookup::Lookup;
-use kube_api_schema::error::Result;
-use kube_api_kinds::kinds::{Kind, Kinds};
 
-use crate::stored::Stored;
 use crate::keys;
+use crate::stored::Stored;
 
 /// What converters may look up: objects of built-in kinds, such as Services, straight from the store.
 #[derive(Debug)]
 pub struct Services {
     store: Arc<dyn Store>,
     dials_endpoints: bool,
+    webhooks: crate::config::Webhooks,
 }
 
 impl Services {
     pub fn new(store: Arc<dyn Store>, config: &crate::config::Config) -> Self {
-        Self { store, dials_endpoints: config.dial_endpoints }
+        Self { store, dials_endpoints: config.dial_endpoints, webhooks: config.webhooks.clone() }
     }
 }
 
@@ -55,6 +56,10 @@ impl Lookup for Services {
 
     fn dials_endpoints(&self) -> bool {
         self.dials_endpoints
+    }
+
+    fn webhook(&self, host: &str) -> Option<Arc<dyn Webhook>> {
+        self.webhooks.get(host)
     }
 
     fn suffix(&self) -> String {

@@ -1,14 +1,13 @@
 //! An object as it was read from the store or the watch cache.
 
 use bytes::Bytes;
-use kube_store::{KeyValue, Revision};
-use serde_json::Value;
-use kube_api_schema::dated::Dated;
-use kube_api_schema::error::Result;
 use kube_api_kinds::apply::Live;
 use kube_api_kinds::kinds::Kind;
+use kube_api_schema::dated::Dated;
+use kube_api_schema::error::Result;
 use kube_api_schema::object;
-
+use kube_store::{KeyValue, Revision};
+use serde_json::Value;
 
 /// An object as it is in the store.
 #[derive(Debug, Clone)]
@@ -72,4 +71,3 @@ impl From<Dated> for Stored {
         Self { bytes: near.stored, revision: near.revision, lease: 0, is_near: true, converted: None }
     }
 }
-

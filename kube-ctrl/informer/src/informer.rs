@@ -123,7 +123,9 @@ impl<K: Cached> Informer<K> {
     /// Calls `handler` for every change from now on. It must be quick: it runs on the watch.
     pub fn on_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
         let version = |object: &Option<Arc<dyn Object>>| object.clone().and_then(typed);
-        self.cache.handlers.write().push(Box::new(move |change| handler(&Change { old: version(&change.old), new: version(&change.new) })));
+        self.cache.handlers.write().push(Box::new(move |change| {
+            handler(&Change { old: version(&change.old), new: version(&change.new) })
+        }));
     }
 
     /// Calls `handler` for every object whose newest version cannot be read, and once more, with `true`, when it is gone. It may hear of one
@@ -166,49 +168,49 @@ impl<K: Cached> Informer<K> {
 impl<K: Cached> Informer<K> {
     /// Keeps the cache equal to what a source tells. It has no end; drop it to stop.
     pub async fn follow(&self, source: Source, read: fn(&RawValue) -> Result<K, ReadError>) {
-self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(serde_json::from_str(text)?)?)))).await;
-}
+        self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(serde_json::from_str(text)?)?)))).await;
+    }
 
     /// The same for a reader that finds out itself whether a text is JSON, which saves a pass over it.
     pub async fn follow_text(&self, source: Source, read: fn(&str) -> Result<K, ReadError>) {
-self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(text)?)))).await;
-}
+        self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(text)?)))).await;
+    }
 
     /// Takes a full list as of a revision: everything not in it is gone.
     pub fn replace(&self, items: Vec<K>, revision: u64) {
-self.cache.take_list(items.into_iter().map(|item| Arc::new(item) as _).collect(), &[], revision);
-}
+        self.cache.take_list(items.into_iter().map(|item| Arc::new(item) as _).collect(), &[], revision);
+    }
 
     /// Takes an added or modified object from the watch.
     pub fn apply(&self, object: K) {
-self.cache.apply(Arc::new(object));
-}
+        self.cache.apply(Arc::new(object));
+    }
 
     /// Takes a deletion from the watch.
     pub fn remove(&self, object: &K) {
-self.cache.remove(object.meta());
-}
+        self.cache.remove(object.meta());
+    }
 
     /// Takes note that the watch has passed a revision.
     pub fn progress(&self, revision: u64) {
-self.cache.progress(revision);
-}
+        self.cache.progress(revision);
+    }
 
     /// Takes the server's answer to a create, update or patch of ours.
     pub fn absorb(&self, object: K) {
-self.cache.absorb(Arc::new(object));
-}
+        self.cache.absorb(Arc::new(object));
+    }
 
     /// The same for an answer that is read only if the watch has not brought it. One that makes no sense is left to the watch.
     pub fn absorb_text(&self, text: &str, read: fn(&str) -> Result<K, ReadError>) {
-let is_news = state::revision(Some(&Head::of(text).version)) > self.cache.state.read().revision;
-if is_news && let Ok(object) = read(text) { self.absorb(object); }
-}
+        let is_news = state::revision(Some(&Head::of(text).version)) > self.cache.state.read().revision;
+        if is_news && let Ok(object) = read(text) {
+            self.absorb(object);
+        }
+    }
 
     /// Takes the server's confirmation that an object is gone.
     pub fn absorb_deleted(&self, key: &Key, uid: &str) {
-self.cache.absorb_deleted(key, uid);
+        self.cache.absorb_deleted(key, uid);
+    }
 }
-
-}
-

@@ -82,11 +82,11 @@ mod tests;
 mod text;
 mod wire;
 
-pub use kube_api_clock::Clock;
 pub use event::{Event, ReadError, Versioned, decode, decode_metadata};
 pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;
 pub use known::Known;
+pub use kube_api_clock::Clock;
 pub use legible::Unreadable;
 pub use source::{Source, seed_for};
 pub use text::{Head, Sieve};

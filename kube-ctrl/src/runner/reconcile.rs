@@ -110,7 +110,8 @@ impl Wiring {
             let of = of.clone();
             // As after a restart, when every object is new.
             let keys = move |object| of(&Change { old: None, new: Some(object) }).1;
-            let batches: Box<dyn Iterator<Item = Vec<Key>> + Send> = Box::new(objects.list().into_iter().map(keys));
+            let batches: Box<dyn Iterator<Item = Vec<Key>> + Send> =
+                Box::new(objects.list().into_iter().map(keys));
             Box::new(batches.flatten())
         });
         informer.on_change(move |change| match keys(change) {

@@ -5,9 +5,9 @@
 
 mod bpf;
 mod counters;
-pub mod resources;
 mod device_program;
 mod limits;
+pub mod resources;
 mod usage;
 mod weights;
 

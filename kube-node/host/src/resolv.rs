@@ -5,7 +5,6 @@ use std::path::Path;
 
 use kube_node_seam::DnsConfig;
 
-
 const DEFAULT: &str = "/etc/resolv.conf";
 /// Where systemd-resolved and NetworkManager list the servers behind their stub on the loopback.
 const BEHIND_STUBS: [&str; 2] =

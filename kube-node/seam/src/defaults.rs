@@ -23,7 +23,8 @@ pub(crate) fn relists() -> BoxStream<'static, RuntimeEvent> {
 }
 
 pub(crate) async fn output(session: ExecSession) -> Result<ExecOutput> {
-    let (stdout, stderr, exit_code) = tokio::try_join!(head(session.stdout), head(session.stderr), session.exit)?;
+    let (stdout, stderr, exit_code) =
+        tokio::try_join!(head(session.stdout), head(session.stderr), session.exit)?;
     Ok(ExecOutput { stdout, stderr, exit_code })
 }
 

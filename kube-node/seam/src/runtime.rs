@@ -22,9 +22,9 @@ use crate::{Error, Probe, Result, defaults};
 pub trait Runtime: Send + Sync {
     /// Who this is and whether it can work. Called every few seconds: must be cheap. An error means not ready. Default: `custom`, ready.
     async fn info(&self) -> Result<RuntimeInfo> {
-let name = "custom".to_owned();
-Ok(RuntimeInfo { name, ready: true, network_ready: true, ..RuntimeInfo::default() })
-}
+        let name = "custom".to_owned();
+        Ok(RuntimeInfo { name, ready: true, network_ready: true, ..RuntimeInfo::default() })
+    }
 
     /// Makes and starts a sandbox with its network; when this returns, it is ready and has its addresses. On an error nothing is left that `sandboxes`
     /// would not list. Two calls make two sandboxes; for one pod and attempt the second may be `Conflict` instead until the first was removed.
@@ -51,9 +51,9 @@ Ok(RuntimeInfo { name, ready: true, network_ready: true, ..RuntimeInfo::default(
     /// Starts a created container (else `Conflict`). When this returns the process has been executed; a command that cannot be executed is `Failed` and leaves the
     /// container exited with `StartError`. The default does nothing, for a runtime whose `create_container` starts the container.
     async fn start_container(&self, id: &ContainerId) -> Result<()> {
-let _ = id;
-Ok(())
-}
+        let _ = id;
+        Ok(())
+    }
 
     /// Sends the stop signal (`signal`, e.g. `SIGTERM`, else the image's, else SIGTERM), waits up to `grace`, then SIGKILL. Returns when the process has ended; 0 kills at once.
     /// A second call with a shorter grace shortens it. Runtimes behind a protocol without a signal use the image's. Idempotent.
@@ -89,35 +89,36 @@ Ok(())
 
     /// Opens the log file again after it was renamed. Default: `Unsupported`.
     async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
-let _ = id;
-Err(Error::Unsupported("log rotation"))
-}
+        let _ = id;
+        Err(Error::Unsupported("log rotation"))
+    }
 
     /// Runs a command in a running container with streams (else `Conflict`). Default: `Unsupported`.
     async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-let _ = (id, request);
-Err(Error::Unsupported("exec"))
-}
+        let _ = (id, request);
+        Err(Error::Unsupported("exec"))
+    }
 
     /// Runs a command to its end with bounded output ([`ExecOutput::LIMIT`]); after `timeout` it is killed: `Deadline`. Default: by `exec`.
     async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
-let request = ExecRequest { command: command.to_vec(), stdout: true, stderr: true, ..ExecRequest::default() };
-let output = async { defaults::output(self.exec(id, request).await?).await };
-let late = |_| Error::Deadline(format!("command {command:?} in container {id}"));
-tokio::time::timeout(timeout, output).await.map_err(late)?
-}
+        let request =
+            ExecRequest { command: command.to_vec(), stdout: true, stderr: true, ..ExecRequest::default() };
+        let output = async { defaults::output(self.exec(id, request).await?).await };
+        let late = |_| Error::Deadline(format!("command {command:?} in container {id}"));
+        tokio::time::timeout(timeout, output).await.map_err(late)?
+    }
 
     /// Connects to the streams of the container's own process. Its exit future resolves when the container exits. Default: `Unsupported`.
     async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-let _ = (id, request);
-Err(Error::Unsupported("attach"))
-}
+        let _ = (id, request);
+        Err(Error::Unsupported("attach"))
+    }
 
     /// Connects to a TCP port on the loopback of the sandbox's network. Default: `Unsupported`.
     async fn port_forward(&self, sandbox: &SandboxId, port: u16) -> Result<Box<dyn DuplexStream>> {
-let _ = (sandbox, port);
-Err(Error::Unsupported("port-forward"))
-}
+        let _ = (sandbox, port);
+        Err(Error::Unsupported("port-forward"))
+    }
 
     /// Answers an HTTP, TCP or gRPC probe or an HTTP lifecycle hook in place of the container; the error's text is the reason of the
     /// failure. With `None`, the default, the kubelet dials the pod's IP.
@@ -130,19 +131,19 @@ Err(Error::Unsupported("port-forward"))
     async fn logs(&self, id: &ContainerId) -> Result<Vec<String>> {
         let _ = id;
         Err(Error::Unsupported("a log without a file"))
-}
+    }
 
     /// What happens from this call on. Every subscriber gets every event or [`Lagged`](super::RuntimeEventKind::Lagged); the stream does not end while the runtime lives.
     /// The default is `Lagged` once a second: the kubelet relists that often, and `kubectl logs -f` ends then.
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {
-defaults::relists()
-}
+        defaults::relists()
+    }
 
     /// What the matching running containers use. Default: no metrics.
     async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-let _ = filter;
-Ok(Vec::new())
-}
+        let _ = filter;
+        Ok(Vec::new())
+    }
 
     /// The same where only CPU time and memory matter: asked several times a minute. A runtime that has to count files for the rest leaves that out
     /// here.
@@ -158,8 +159,8 @@ Ok(Vec::new())
 
     /// The image service. By default every image is present, and `create_container` gets its name as the pod writes it.
     fn images(&self) -> Arc<dyn ImageService> {
-Arc::new(defaults::AllPresent)
-}
+        Arc::new(defaults::AllPresent)
+    }
 
     /// Which isolation pods run by a RuntimeClass' handler get when they ask for it; the empty name is the default handler. Asked before a pod's sandbox
     /// is made: a pod that asks for more is not run, and its events say why. The default answer is none, so that a runtime that has not heard of a

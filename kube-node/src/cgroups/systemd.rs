@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use zbus::{Connection, Proxy, Variant};
 use kube_node_host::cgroup::weight;
+use zbus::{Connection, Proxy, Variant};
 
-use crate::{Error, Result};
 use crate::seam::Resources;
+use crate::{Error, Result};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -2,13 +2,13 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use kube_node_host::cgroup::resources::limits;
 use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::cgroup::resources::limits;
 
 use super::ALL_PODS;
-use crate::{Config, Error, Result};
 use crate::seam::{CgroupDriver, Resources};
 use crate::volumes::blocking;
+use crate::{Config, Error, Result};
 
 /// Makes, limits and removes cgroups, which it is told as `/kubepods/burstable/pod<uid>` whatever the driver.
 #[derive(Debug, Clone)]

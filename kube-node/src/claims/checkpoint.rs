@@ -7,8 +7,8 @@ use std::{
     path::Path,
 };
 
-use serde::{Deserialize, Deserializer, Serialize};
 use kube_node_host::files;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{Error, Result};
 

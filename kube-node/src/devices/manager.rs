@@ -9,11 +9,11 @@ use std::{
 
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{Container, Pod};
+use kube_node_host::files::{read_json, write_json};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{net::UnixListener, sync::watch};
 use tokio_util::task::AbortOnDropHandle;
-use kube_node_host::files::{read_json, write_json};
 
 use super::{
     choice::{Device, choose},
@@ -22,11 +22,11 @@ use super::{
     plugin::Plugin,
     registration,
 };
-use crate::{Error, Result, seam};
 use crate::pod::quantity;
 use crate::pod::spec::pod_ref;
 use crate::seam::ContainerConfig;
 use crate::volumes::blocking;
+use crate::{Error, Result, seam};
 
 /// Where it is written down who has what, so that another agent knows.
 const FILE: &str = "devices.json";

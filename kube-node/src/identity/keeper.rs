@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
+use kube_node_host::files;
+use kube_node_host::private::private_folder;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use kube_node_host::private::private_folder;
-use kube_node_host::files;
 
 use super::ask::ask;
 use super::request::Purpose;

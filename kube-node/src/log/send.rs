@@ -61,7 +61,12 @@ pub async fn send(
 }
 
 /// [`send`] for a log that a runtime holds in memory, and that does not grow.
-pub(crate) async fn send_lines(log: Vec<String>, query: Query, ended: impl Future<Output = ()>, to: mpsc::Sender<Bytes>) {
+pub(crate) async fn send_lines(
+    log: Vec<String>,
+    query: Query,
+    ended: impl Future<Output = ()>,
+    to: mpsc::Sender<Bytes>,
+) {
     let tail = query.tail_lines.and_then(|lines| usize::try_from(lines).ok()).unwrap_or(usize::MAX);
     let (mut shaper, mut lines) = (Shaper::new(&query), BytesMut::new());
     let mut wanted = log.iter().skip(log.len().saturating_sub(tail));

@@ -90,10 +90,10 @@ mod tests {
 
     fn all() -> Isolation {
         let mut isolation = Isolation::default();
-isolation.seccomp = true;
-isolation.apparmor = true;
-isolation.handlers = true;
-isolation
+        isolation.seccomp = true;
+        isolation.apparmor = true;
+        isolation.handlers = true;
+        isolation
     }
 
     fn pod(spec: &Value) -> Pod {
@@ -123,14 +123,13 @@ isolation
     #[test]
     fn a_label_is_refused_where_it_would_count_and_is_not_applied() {
         let mut label = SeLinuxLabel::default();
-label.level = "s0:c1".into();
-let selinux = Some(label);
-        let (security, applies) = (
-            ContainerSecurity { selinux, ..ContainerSecurity::default() },
-            {let mut isolation = all();
-isolation.selinux = true;
-isolation},
-        );
+        label.level = "s0:c1".into();
+        let selinux = Some(label);
+        let (security, applies) = (ContainerSecurity { selinux, ..ContainerSecurity::default() }, {
+            let mut isolation = all();
+            isolation.selinux = true;
+            isolation
+        });
         let cases = [(all(), true), (all(), false), (applies, true)];
         assert_eq!(
             cases.map(|(given, enabled)| check_selinux(&security, given, || enabled).is_ok()),

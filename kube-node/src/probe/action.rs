@@ -8,8 +8,8 @@ use k8s_openapi::{
 };
 use tokio::net::TcpStream;
 
-use crate::seam::{self, ContainerId, Runtime};
 use super::url::Url;
+use crate::seam::{self, ContainerId, Runtime};
 use crate::{Error, Result};
 
 /// What is said about a probe that has succeeded all the same.
@@ -133,7 +133,9 @@ impl Target {
         let (host, port) = (self.address(get.host.as_deref())?, self.port(&get.port)?);
         let path = get.path.clone().unwrap_or_default();
         let path = if path.starts_with('/') { path } else { format!("/{path}") };
-        if let Some(answer) = self.runtime.probe(&self.id, &seam::Probe::Http { port, path: path.clone() }).await {
+        if let Some(answer) =
+            self.runtime.probe(&self.id, &seam::Probe::Http { port, path: path.clone() }).await
+        {
             return answer.map(|()| None);
         }
         let url = Url { tls: get.scheme.as_deref() == Some("HTTPS"), host, port, path };

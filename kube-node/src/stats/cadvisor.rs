@@ -2,7 +2,6 @@
 //!
 //! There are series of containers and of the networks of pods. cAdvisor's sums for the cgroups above containers, which dashboards filter out, are not here.
 
-
 use kube_node_host::cgroup::{BlockIo, Counters};
 
 use super::pages::{CONTAINER, Labels, Measured, Metric, containers, plain, write};

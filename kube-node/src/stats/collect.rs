@@ -3,8 +3,8 @@
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use tokio::sync::Mutex;
 use kube_node_host::cgroup::{Hierarchies, Usage};
+use tokio::sync::Mutex;
 
 use super::assemble::{Details, Inputs};
 use super::disks::{self, Disks, OnDisk};

@@ -3,15 +3,15 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
-use tokio::task::JoinHandle;
 use kube_node_host::usage::{Content, content};
+use tokio::task::JoinHandle;
 
-use crate::{Error, Result};
 use crate::config::Config;
 use crate::node::{Left, disk_left};
 use crate::pod::config::log_dir;
 use crate::seam::PodRef;
 use crate::volumes::{PodDirs, blocking, places};
+use crate::{Error, Result};
 
 /// How long a count is good; upstream's.
 const AGE: SignedDuration = SignedDuration::from_mins(1);

@@ -1,8 +1,8 @@
 //! The Summary API's answer (`stats.v1alpha1`).
 
 use jiff::Timestamp;
-use serde::{Serialize, Serializer};
 use kube_node_host::cgroup::Counters;
+use serde::{Serialize, Serializer};
 
 use crate::seam::PodRef;
 

@@ -3,9 +3,9 @@
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use serde_json::json;
 use kube_node_host::cgroup::{BlockIo, Counters, Usage};
 use kube_node_host::usage::Content;
+use serde_json::json;
 
 use super::assemble::{Details, Inputs};
 use super::cadvisor;

@@ -12,8 +12,8 @@ use std::{
 };
 
 use jiff::Timestamp;
-use rustix::fs::fstat;
 use kube_node_host::folder::{Access, Folder};
+use rustix::fs::fstat;
 
 use crate::{Error, Result};
 

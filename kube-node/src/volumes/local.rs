@@ -6,9 +6,9 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod, Volume};
 use kube_node_host::folder::{Access, Folder, Presence};
 
-use super::{atomic, dirs};
 use super::manager::io as during;
 use super::memory::Medium;
+use super::{atomic, dirs};
 use crate::{
     Error, Result,
     pod::{fields::FieldContext, quantity, resources::pod_resources},

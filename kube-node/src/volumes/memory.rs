@@ -3,8 +3,8 @@
 use std::{ffi::CString, io, path::Path};
 
 use k8s_openapi::api::core::v1::Pod;
-use rustix::mount::{MountFlags, mount as mount_new};
 use kube_node_host::folder::{Folder, Presence};
+use rustix::mount::{MountFlags, mount as mount_new};
 
 use crate::{Error, Result, pod::spec};
 

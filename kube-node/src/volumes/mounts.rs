@@ -10,8 +10,8 @@ use std::{
 use k8s_openapi::api::core::v1::{Container, ImageVolumeSource, Pod, Volume, VolumeMount};
 use kube_node_host::folder::Folder;
 
-use super::{Mounted, PodDirs, files, places, subpath, users};
 use super::manager::{HostVolume, Writer};
+use super::{Mounted, PodDirs, files, places, subpath, users};
 use crate::{
     Error, Result, dns,
     pod::{
@@ -93,8 +93,8 @@ fn image_mount(wanted: &VolumeMount, source: &ImageVolumeSource, envs: &[(String
     let (user_image, sub_path) =
         (source.reference.clone().unwrap_or_default(), sub_path(wanted, envs)?.unwrap_or_default().into());
     let mut image = ImageMount::default();
-(image.user_image, image.sub_path) = (user_image, sub_path);
-let image = Some(image);
+    (image.user_image, image.sub_path) = (user_image, sub_path);
+    let image = Some(image);
     Ok(Mount {
         container_path: Path::new("/").join(&wanted.mount_path),
         read_only: true,

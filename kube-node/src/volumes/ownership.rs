@@ -3,11 +3,11 @@
 use std::{ffi::OsStr, io, os::fd::AsFd, path::Path};
 
 use k8s_openapi::api::core::v1::Pod;
+use kube_node_host::folder::{Access, Folder, Names, is};
 use rustix::{
     fs::{FileType, fstat},
     io::Errno,
 };
-use kube_node_host::folder::{Access, Folder, Names, is};
 
 use crate::{Error, Result, pod::security::pod_context};
 

@@ -8,8 +8,8 @@ use std::{
 
 use kube_node_host::folder::Folder;
 
-use super::{blocking, dirs, local};
 use super::manager::io;
+use super::{blocking, dirs, local};
 use crate::{Error, Result};
 
 /// Folders of a node that serve as persistent volumes, by name.

@@ -60,9 +60,12 @@ impl Sources {
             parts.any(|part| part.service_account_token.is_some())
         };
         let all = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        let volumes = Vec::from_iter(all.filter(|v| !has_token(v) && !volume_references(v).is_empty()).cloned());
+        let volumes =
+            Vec::from_iter(all.filter(|v| !has_token(v) && !volume_references(v).is_empty()).cloned());
         let (inputs, _) = self.inputs(pod, &volumes, fields).await?;
-        volumes.iter().try_for_each(|volume| payload(pod, volume, &inputs).map(drop).map_err(|e| setup_failed(volume, &e)))
+        volumes.iter().try_for_each(|volume| {
+            payload(pod, volume, &inputs).map(drop).map_err(|e| setup_failed(volume, &e))
+        })
     }
 
     async fn tokens(&self, pod: &Pod, volumes: &[Volume], inputs: &mut Inputs) -> Result<Option<Timestamp>> {

@@ -10,6 +10,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
+use kube_node_host::folder::{Access, Folder, is, itself};
 use rustix::{
     fs::{CWD, FileType, Mode, OFlags, ResolveFlags, fstat, mkdirat, openat, openat2},
     io::Errno,
@@ -18,7 +19,6 @@ use rustix::{
         open_tree, unmount,
     },
 };
-use kube_node_host::folder::{Access, Folder, is, itself};
 
 use super::dirs;
 use crate::seam::MountPropagation;

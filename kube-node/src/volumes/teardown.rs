@@ -6,11 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use kube_node_host::folder::Folder;
 use rustix::{
     io::Errno,
     mount::{MountPropagationFlags, UnmountFlags, mount_change, unmount},
 };
-use kube_node_host::folder::Folder;
 
 use super::PodDirs;
 use super::manager::io;

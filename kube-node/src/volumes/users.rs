@@ -2,13 +2,13 @@
 
 use std::{ops::Range, path::PathBuf};
 
-use serde::{Deserialize, Serialize};
 use kube_node_host::files;
 use kube_node_host::kernel::Version;
+use serde::{Deserialize, Serialize};
 
 use super::{PodDirs, manager::io};
-use crate::{Error, Result};
 use crate::seam::IdRange;
+use crate::{Error, Result};
 
 /// How many IDs a pod has. As many from 0 on are the host's own.
 const LENGTH: u32 = 1 << 16;

@@ -79,20 +79,25 @@ mod tests {
                 .ok()
                 .map(|()| mounts[0].clone())
         };
-        let (none, all) = (
-            Isolation::default(),
-            {let mut isolation = Isolation::default();
-isolation.recursive_read_only = true;
-isolation.image_volumes = true;
-isolation},
-        );
+        let (none, all) = (Isolation::default(), {
+            let mut isolation = Isolation::default();
+            isolation.recursive_read_only = true;
+            isolation.image_volumes = true;
+            isolation
+        });
         let plain = Mount { container_path: "/a".into(), ..Mount::default() };
         assert_eq!(
             [none, all].map(|given| fitted(&plain, given).unwrap().recursive_read_only),
             [false, true]
         );
-        let image =
-            Mount { image: Some({ let mut image = ImageMount::default(); image.user_image = "data".into(); image }), ..plain };
+        let image = Mount {
+            image: Some({
+                let mut image = ImageMount::default();
+                image.user_image = "data".into();
+                image
+            }),
+            ..plain
+        };
         assert_eq!(fitted(&image, none), None);
         assert_eq!(fitted(&image, all).unwrap().image.unwrap().image, "sha256:1");
     }

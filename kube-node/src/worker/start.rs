@@ -7,7 +7,6 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube_node_host::kernel;
 
 use super::{claims, hooks, mounts, ops::Subject, pull, resize, resources};
-use crate::{Error, env};
 use crate::config::{Config, Files};
 use crate::env::EnvContext;
 use crate::events::Level;
@@ -19,6 +18,7 @@ use crate::pod::security::SeccompRules;
 use crate::pod::spec::{PodContainer, pod_ref};
 use crate::seam::{ContainerConfig, ContainerId, ImageStatus, Mount};
 use crate::volumes::{PodDirs, blocking, container_mounts};
+use crate::{Error, env};
 
 /// Why a container was not started.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Applying a configuration: its manager owns what it says and gives up what it says no more.
 
-use serde_json::Value;
 use kube_api_schema::error::FieldConflict;
+use serde_json::Value;
 
 use super::fields::Fields;
 use super::merge::{merge, remove};

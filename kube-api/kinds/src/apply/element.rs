@@ -3,10 +3,9 @@
 //! `f:name` is a field of an object, `k:{"name":"a"}` the item of a list with these keys, `v:"a"` the item that is this value, and `i:0`
 //! the item at this place.
 
+use kube_api_schema::schema::Schema;
 use serde::Serializer;
 use serde_json::{Map, Value};
-use kube_api_schema::schema::Schema;
-
 
 /// A field of an object.
 pub(super) fn field(name: &str) -> String {

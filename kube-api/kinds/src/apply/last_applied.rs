@@ -3,8 +3,8 @@
 //! Whoever goes over to server-side apply has no conflicts with what they applied themselves, and whoever goes back finds the annotation
 //! up to date. Both hold for kubectl's own name only: other managers say by theirs that they want neither.
 
-use serde_json::Value;
 use kube_api_schema::object::meta_mut;
+use serde_json::Value;
 
 use super::configuration::Conflict;
 use super::fields::Fields;

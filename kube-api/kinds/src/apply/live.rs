@@ -1,10 +1,10 @@
 //! Stored objects, parted from who owns their fields.
 
 use bytes::Bytes;
-use kube_store::Revision;
-use serde_json::Value;
 use kube_api_schema::error::Result;
 use kube_api_schema::object;
+use kube_store::Revision;
+use serde_json::Value;
 
 use super::compared::Compared;
 use super::owners::Owners;

@@ -1,7 +1,7 @@
 //! A configuration that nobody owns, as admission policies apply them.
 
-use serde_json::Value;
 use kube_api_schema::schema::SchemaRef;
+use serde_json::Value;
 
 use super::merge::merge;
 use super::shape::Shape;

@@ -1,7 +1,7 @@
 //! Which fields have owners at all.
 
-use serde_json::{Map, Value};
 use kube_api_schema::schema::{Definition, SchemaRef};
+use serde_json::{Map, Value};
 
 use super::compare::{Changes, maps};
 use super::element;

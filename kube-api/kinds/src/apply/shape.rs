@@ -2,8 +2,8 @@
 
 use std::slice;
 
-use serde_json::Value;
 use kube_api_schema::schema::{Definition, ListType, Schema, Type};
+use serde_json::Value;
 
 use super::element;
 

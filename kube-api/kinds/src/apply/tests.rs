@@ -1,5 +1,5 @@
-use serde_json::{Value, json};
 use kube_api_schema::schema::structural;
+use serde_json::{Value, json};
 
 use super::fields::Fields;
 use super::*;

@@ -4,8 +4,8 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
 use kube_api_schema::schema::{Definition, Schema, Type};
+use serde_json::Value;
 
 use super::element;
 use super::shape::Shape;

@@ -8,11 +8,11 @@
 use std::fmt::Debug;
 
 use async_trait::async_trait;
-use serde_json::Value;
 use kube_api_schema::error::{Error, Result};
+use serde_json::Value;
 
-use crate::lookup::Lookup;
 use crate::kinds::Kind;
+use crate::lookup::Lookup;
 
 /// Rewrites objects of one kind.
 ///

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Value, json};
 use kube_api_schema::object::text;
+use serde_json::{Value, json};
 
 use super::definition::items;
 use super::path::Path;

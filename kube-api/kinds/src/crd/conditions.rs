@@ -1,8 +1,8 @@
 //! What the status of a definition says.
 
-use serde_json::{Value, json};
 use kube_api_schema::object::{field_mut, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Value, json};
 
 use super::check::approval::{self, Approval};
 use super::definition::is_in_condition;

@@ -2,9 +2,8 @@
 
 use std::cmp::Reverse;
 
-use serde_json::Value;
 use kube_api_schema::object::text;
-
+use serde_json::Value;
 
 /// A list of a value; empty when there is none.
 pub fn items<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {

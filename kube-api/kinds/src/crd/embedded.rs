@@ -1,8 +1,8 @@
 //! Objects within objects (`x-kubernetes-embedded-resource`): what every object has is as it is everywhere.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::schema;
+use serde_json::Value;
 
 use super::names::mixed_case;
 use super::node::Node;

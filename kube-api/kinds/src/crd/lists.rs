@@ -1,7 +1,7 @@
 //! Lists whose elements are told apart: none is there twice.
 
-use serde_json::{Map, Value};
 use kube_api_schema::field::FieldError;
+use serde_json::{Map, Value};
 
 use super::node::{Additional, List, Node};
 

@@ -21,6 +21,7 @@ mod embedded;
 mod lists;
 pub mod names;
 pub mod node;
+mod own;
 mod path;
 mod pattern;
 pub mod rows;

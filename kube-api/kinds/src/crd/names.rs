@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Map, Value};
 use kube_api_schema::names;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use serde_json::{Map, Value};
 
 use super::definition::items;
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use serde_json::{Value, json};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
 use kube_api_schema::schema;
 use kube_api_schema::schema::{Definition, Property, Schema, SchemaRef, Type};
+use serde_json::{Value, json};
 
 use super::definition::{is_in_condition, is_true, items, precedence, stored_version, versions};
 use super::node::Node;

@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
-use serde_json::Value;
-use kube_api_schema::budget::errors::shortened;
 use kube_api_schema::budget;
 use kube_api_schema::budget::Cost;
+use kube_api_schema::budget::errors::shortened;
+use serde_json::Value;
 
 use super::embedded;
 use super::node::Node;

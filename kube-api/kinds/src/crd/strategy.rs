@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
 use kube_api_schema::field::{FieldError, FieldErrorKind};
 use kube_api_schema::object::{given_version, meta_list, meta_mut};
 use kube_api_schema::schema::SchemaRef;
+use serde_json::Value;
 
 use super::node::Node;
 use super::rules::Rules;

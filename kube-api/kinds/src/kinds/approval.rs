@@ -1,7 +1,7 @@
 //! `certificatesigningrequests/approval`: somebody decides whether a certificate is signed.
 
-use serde_json::Value;
 use kube_api_schema::object::field_mut;
+use serde_json::Value;
 
 use super::Kind;
 

@@ -1,8 +1,8 @@
 //! What is the same once it is read into upstream's types, as which it compares objects: zeros are left out or written, amounts
 //! and times in one form, and the defaults filled in. So what an earlier version stored compares as if this one had.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::Kind;
 

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use serde_json::{Map, Value};
-use kube_api_schema::names::NameRule;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::names::NameRule;
 use kube_api_schema::schema::SchemaRef;
+use serde_json::{Map, Value};
 
 use super::strategy::Strategy;
 use super::{convert, decoded, metadata, rows};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Map, Value};
-use kube_api_schema::names;
 use kube_api_schema::budget::errors::is_spent;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::names;
 use kube_api_schema::pointer::Reach;
+use serde_json::{Map, Value};
 
 use super::Kind;
 use super::validate::formats::caseless_name;

@@ -38,9 +38,9 @@ mod tests;
 #[doc(hidden)]
 pub use kind::Text;
 pub use kind::{Kind, Scope, SelectableField, StorageKey, Subresource};
-pub use lifecycle::{Lifecycle, ScalePaths};
-pub use kube_api_schema::names as names;
+pub use kube_api_schema::names;
 pub use kube_api_schema::names::NameRule;
+pub use lifecycle::{Lifecycle, ScalePaths};
 #[doc(hidden)]
 pub use part::Part;
 pub use strategy::{Plain, Strategy};

@@ -1,11 +1,11 @@
 //! Which part of an object an update is about. A part has an address of its own, and an update through it touches nothing else;
 //! its way is that of every other update.
 
-use serde_json::Value;
-use kube_api_schema::names;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::names;
 use kube_api_schema::object::{is_deleting, meta_mut};
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{Kind, approval, decoded, metadata, resize, validate};
 

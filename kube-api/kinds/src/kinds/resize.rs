@@ -1,9 +1,9 @@
 //! The resources of a pod's containers, which may change while it runs.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{Kind, decoded};
 

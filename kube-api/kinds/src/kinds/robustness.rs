@@ -1,15 +1,17 @@
 //! Whatever a client sends: complaints, never a panic.
 
-use proptest::prelude::*;
-use serde_json::{Map, Value};
 use kube_api_schema::patch;
 use kube_api_schema::schema::{FieldValidation, builtin_definitions};
+use proptest::prelude::*;
+use serde_json::{Map, Value};
 
 use super::{Kinds, Part};
 
 /// Names that mean something somewhere, so that random objects reach deep.
 fn names() -> Vec<String> {
-    let of = |d: kube_api_schema::schema::SchemaRef| d.properties.iter().map(|p| p.name.clone()).collect::<Vec<_>>();
+    let of = |d: kube_api_schema::schema::SchemaRef| {
+        d.properties.iter().map(|p| p.name.clone()).collect::<Vec<_>>()
+    };
     let wanted = [
         "Pod",
         "PodSpec",

@@ -72,4 +72,3 @@ fn every_built_in_kind_comes_back_as_it_was() {
         }
     }
 }
-

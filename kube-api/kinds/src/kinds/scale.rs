@@ -1,8 +1,8 @@
 //! The `Scale` of an object, and the object of a `Scale`.
 
-use serde_json::{Map, Value, json};
 use kube_api_schema::object::{map_mut, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Map, Value, json};
 
 use super::Kind;
 

@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::schema::SchemaRef;
+use serde_json::Value;
 
 use super::{Lifecycle, ScalePaths};
 use crate::convert::Converter;

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use kube_api_cel::{Failure, Scope, Value as Cel};
-use serde_json::Value;
 use kube_api_schema::field::{FieldError, FieldErrorKind};
+use serde_json::Value;
 
 use super::rule::Rule;
 use super::{Node, Variables};

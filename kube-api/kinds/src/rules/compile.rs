@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use kube_api_cel::Type;
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
+use serde_json::Value;
 
 use super::cost::{Total, factor};
 use super::rule::Rule;

@@ -1,8 +1,7 @@
 //! What rules may cost, so that no definition is accepted whose objects could not be checked.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
-
+use serde_json::Value;
 
 /// What one expression may cost for all values that a request can have, and those of a schema together.
 const MAX_RULE: u64 = 10_000_000;

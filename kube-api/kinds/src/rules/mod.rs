@@ -15,8 +15,8 @@ mod tests;
 use std::collections::BTreeMap;
 
 use kube_api_cel::{Environment, Type};
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 pub use compile::compile;
 

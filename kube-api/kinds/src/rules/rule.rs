@@ -1,9 +1,9 @@
 //! One rule.
 
 use kube_api_cel::{Environment, Program, Type};
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
+use serde_json::Value;
 
 use super::Variables;
 use super::path::field_path;

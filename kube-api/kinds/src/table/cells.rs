@@ -11,7 +11,6 @@ use super::words::{self, text};
 use Cell::{At, By, Count, Since};
 use kube_api_schema::pointer::Reach;
 
-
 pub(super) const NAME: Heading = ("Name", "string", 0, At("/metadata/name", Missing::Text("")));
 pub(super) const AGE: Heading = ("Age", "string", 0, Since("/metadata/creationTimestamp"));
 

@@ -9,7 +9,6 @@ use super::words::{joined, list, text};
 use Cell::{At, By, Count};
 use kube_api_schema::pointer::Reach;
 
-
 const EMPTY: Missing = Missing::Text("");
 const NONE: Missing = Missing::Text("<none>");
 

@@ -1,8 +1,8 @@
 //! The columns of pods.
 
 use jiff::Timestamp;
-use serde_json::{Value, json};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Value, json};
 
 use super::cells::{AGE, NAME};
 use super::human_duration;

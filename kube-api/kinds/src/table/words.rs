@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use serde_json::{Map, Value};
 use kube_api_schema::pointer::Reach;
 use kube_api_schema::selector::LabelSelector;
+use serde_json::{Map, Value};
 
 use super::{human_duration, since};
 

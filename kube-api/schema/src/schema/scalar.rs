@@ -3,8 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
-use serde_json::Value;
 use kube_api_values::quantity::Quantity;
+use serde_json::Value;
 
 use super::check::CheckError;
 use super::node::Type;

@@ -4,20 +4,20 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kube_api_schema::error::Result;
+use kube_api_schema::object::text;
+use kube_api_storage::config::Config;
+use kube_api_storage::request::DeleteOptions;
+use kube_api_storage::user::User;
 use kube_store::Store;
 use serde_json::Value;
 use tokio::sync::Mutex;
-use kube_api_storage::user::User;
-use kube_api_storage::config::Config;
-use kube_api_schema::error::Result;
-use kube_api_schema::object::text;
-use kube_api_storage::request::DeleteOptions;
 
 use super::plan::{self, Addresses, Plan, Servers};
 use super::{EndpointReconciler, leases};
 use crate::bootstrap;
-use crate::registry::{Registry, Subject};
 use crate::catalog::view::KindName;
+use crate::registry::{Registry, Subject};
 
 /// How often a server says that it is there, and looks for the others.
 const EVERY: Duration = Duration::from_secs(10);

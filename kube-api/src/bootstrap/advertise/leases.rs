@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kube_store::{LeaseRequest, LeaseResponse, PutRequest, Store, StoreExt};
-use serde_json::{Value, json};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
 use kube_api_schema::protobuf;
+use kube_store::{LeaseRequest, LeaseResponse, PutRequest, Store, StoreExt};
+use serde_json::{Value, json};
 
 use super::plan::Addresses;
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use serde_json::{Value, json};
 use kube_api_schema::object::{field_mut, map_mut, text};
 use kube_api_schema::pointer::Reach;
-
+use serde_json::{Value, json};
 
 /// What keeps the controller for endpoints without a selector from making slices of its own.
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";

@@ -1,10 +1,10 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use serde_json::Value;
 use kube_api_kinds::crd::precedence;
 use kube_api_kinds::kinds::{GroupVersion, Kinds};
 use kube_api_storage::request::RequestInfo;
+use serde_json::Value;
 
 use super::backend::{Backend, InProcessService};
 use super::documents::Documents;

@@ -9,11 +9,11 @@ use futures::future::select_ok;
 use http::header::ACCEPT;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
+use kube_api_storage::body::Body;
+use kube_api_storage::user::{InProcess, User};
 use serde_json::Value;
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
-use kube_api_storage::user::{InProcess, User};
-use kube_api_storage::body::Body;
 
 use super::identity;
 use super::remote::Remote;

@@ -1,7 +1,7 @@
 //! What an aggregated API says about itself, for the documents that have everything.
 
-use serde_json::{Value, json};
 use kube_api_schema::object::text;
+use serde_json::{Value, json};
 
 use super::backend::Backend;
 use super::openapi;

@@ -3,9 +3,8 @@
 use std::fmt::Write;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use kube_api_storage::user::User;
 use kube_api_schema::error::{Error, Result};
-
+use kube_api_storage::user::User;
 
 /// What is said of a user.
 ///

@@ -12,19 +12,19 @@ use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use kube_api_pki::pki::Identity;
+use kube_api_schema::object::text;
+use kube_api_schema::pointer::Reach;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::Value;
 use tokio::time::Instant;
-use kube_api_schema::object::text;
-use kube_api_pki::pki::Identity;
-use kube_api_schema::pointer::Reach;
 
 use super::tls;
+use crate::catalog::Reader;
 use crate::net::node::{NodeAddress, NodeBody, NodeConnector, NodeError, carry, reachable};
 use crate::net::outbound::locate;
-use crate::catalog::Reader;
 
 /// Connections that are kept for later, and for how long.
 const MAX_IDLE: usize = 32;

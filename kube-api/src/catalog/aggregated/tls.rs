@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use kube_api_pki::pki::Identity;
+use kube_api_schema::object::text;
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
-use kube_api_schema::object::text;
-use kube_api_pki::pki::Identity;
 
 use crate::net::node::anybody;
 use crate::net::outbound::roots;

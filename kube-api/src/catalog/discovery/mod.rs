@@ -1,8 +1,8 @@
 //! What the server serves, as clients ask for it: `/api`, `/apis`, the resources of one version, and all of it at once
 //! (aggregated discovery). Everything is derived from [`Kinds`]; the caller keeps the answers for as long as the table lives.
 
-use serde_json::{Value, json};
 use kube_api_kinds::kinds::{GroupVersion, Kind, Kinds, Scope, Subresource};
+use serde_json::{Value, json};
 
 use crate::catalog::aggregated::Apis;
 

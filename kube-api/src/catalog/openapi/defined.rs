@@ -1,8 +1,8 @@
 //! Schemas of kinds that no built-in definition describes.
 
-use serde_json::{Map, Value, json};
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::schema;
+use serde_json::{Map, Value, json};
 
 use super::flavor::Flavor;
 use super::paths::list_name;

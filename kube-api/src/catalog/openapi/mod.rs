@@ -18,9 +18,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use kube_api_kinds::kinds::{Kind, Kinds};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
-use kube_api_kinds::kinds::{Kind, Kinds};
 
 use crate::catalog::aggregated::{Api, add_openapi};
 use flavor::Flavor;

@@ -1,9 +1,9 @@
 //! The paths of a kind and their operations.
 
-use serde_json::{Map, Value, json};
 use kube_api_kinds::kinds::{Kind, Subresource};
 use kube_api_schema::schema;
 use kube_api_schema::schema::SchemaRef;
+use serde_json::{Map, Value, json};
 
 use super::flavor::Flavor;
 use super::{parameters, place, schemas};

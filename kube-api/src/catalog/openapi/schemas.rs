@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, json};
 use kube_api_schema::schema;
 use kube_api_schema::schema::{Definition, ListType, Property, Schema, SchemaRef, Type, description};
+use serde_json::{Map, Value, json};
 
 use super::flavor::Flavor;
 

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use futures::{Stream, stream};
 use kube_api_storage::cache::{Cache, ChangeKind, Delivery, Entry, Filter, Start, Watcher};
 
-
 /// What happened.
 #[derive(Debug)]
 pub(crate) enum Step {

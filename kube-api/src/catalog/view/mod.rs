@@ -16,12 +16,12 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
+use kube_api_kinds::lookup::Lookup;
+use kube_api_schema::error::Result;
+use kube_api_storage::cache::{Cache, Filter};
+use kube_api_storage::request::{ListOptions, Query};
 use serde_json::Value;
 use tokio::sync::watch;
-use kube_api_kinds::lookup::Lookup;
-use kube_api_storage::cache::{Cache, Filter};
-use kube_api_schema::error::Result;
-use kube_api_storage::request::{ListOptions, Query};
 
 pub(crate) use follow::{Step, follow};
 pub(crate) use objects::Objects;

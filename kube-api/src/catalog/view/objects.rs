@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use serde_json::Value;
-use kube_api_storage::cache::Entry;
 use kube_api_schema::dated::Dated;
+use kube_api_storage::cache::Entry;
+use serde_json::Value;
 
 use super::{KindName, Step};
 

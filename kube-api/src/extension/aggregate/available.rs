@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use crate::catalog::aggregated::remote::Reference;
 

@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt, StreamExt};
+use kube_api_kinds::lookup::Lookup;
+use kube_api_schema::error::Error;
+use kube_api_schema::object::text;
+use kube_api_storage::request::{ListOptions, Query};
+use kube_api_storage::user::User;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
-use kube_api_kinds::lookup::Lookup;
-use kube_api_storage::user::User;
-use kube_api_schema::error::Error;
-use kube_api_schema::object::text;
-use kube_api_storage::request::{ListOptions, Query};
 
 use super::available::problem;
+use super::status;
 use crate::catalog::aggregated::backend::Backend;
 use crate::catalog::aggregated::documents::Documents;
 use crate::catalog::aggregated::remote::{Reference, Remote, Way};
-use super::status;
-use crate::registry::{Registry, Subject};
 use crate::catalog::view::{KindName, follow};
+use crate::registry::{Registry, Subject};
 
 /// How often it is looked whether one that is well is still so.
 const EVERY: Duration = Duration::from_secs(30);

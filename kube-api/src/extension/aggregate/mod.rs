@@ -29,16 +29,16 @@ mod trust;
 
 use std::sync::Arc;
 
-use kube_api_schema::error::Result;
 use kube_api_pki::pki::Identity;
+use kube_api_schema::error::Result;
 
 pub(crate) use trust::Trust;
 
+use crate::catalog::aggregated::remote::Way;
+use crate::catalog::view::KindName;
 use crate::net::node::{Direct, NodeConnector};
 use crate::registry::Registry;
-use crate::catalog::view::KindName;
 use registered::Registered;
-use crate::catalog::aggregated::remote::Way;
 use routes::Routes;
 
 const GROUP: &str = "apiregistration.k8s.io";
@@ -60,7 +60,10 @@ pub(crate) async fn start(
     }
     let known = registry.fresh_view(KINDS, Registered::all).await?;
     let connector = connector.unwrap_or_else(|| Arc::new(Direct));
-    let mut routes = Routes::new(Way { reader: Arc::downgrade(&registry.reader), connector, identity }, Arc::downgrade(registry));
+    let mut routes = Routes::new(
+        Way { reader: Arc::downgrade(&registry.reader), connector, identity },
+        Arc::downgrade(registry),
+    );
     routes.serve(registry, &known.get());
     tokio::spawn(routes.run(known.clone()));
     tokio::spawn(register::run(Arc::downgrade(registry), known, registry.served.changes()));

@@ -5,24 +5,24 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::{Value, json};
-use tokio::sync::watch;
 use kube_api_kinds::apply::Live;
-use kube_api_storage::user::User;
+use kube_api_kinds::kinds::Part;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Part;
 use kube_api_storage::request::DeleteOptions;
+use kube_api_storage::user::User;
+use serde_json::{Value, json};
+use tokio::sync::watch;
 
-use crate::catalog::aggregated::priority;
-use crate::catalog::aggregated::priority::Priority;
 use super::registered::{LABEL, Registered};
-use crate::catalog::aggregated::Backend;
 use super::{GROUP, PLURAL, status};
 use crate::catalog::Catalog;
+use crate::catalog::aggregated::Backend;
+use crate::catalog::aggregated::priority;
+use crate::catalog::aggregated::priority::Priority;
+use crate::catalog::view::View;
 use crate::registry::own_options;
 use crate::registry::{Registry, Subject};
-use crate::catalog::view::View;
 
 /// How long to wait after something could not be written.
 const RETRY: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
-use serde_json::Value;
 use kube_api_schema::object::{meta, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{GROUP, PLURAL};
 use crate::catalog::view::Objects;

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use kube_api_schema::object::text;
 use serde_json::Value;
 use tokio::sync::Notify;
-use kube_api_schema::object::text;
 
 use super::GROUP;
+use super::keeper::Keeper;
+use super::registered::Registered;
 use crate::catalog::aggregated::apis::Api;
 use crate::catalog::aggregated::backend::Backend;
-use super::keeper::Keeper;
 use crate::catalog::aggregated::priority::Priority;
-use super::registered::Registered;
 use crate::catalog::aggregated::remote::Way;
-use crate::registry::Registry;
 use crate::catalog::view::View;
+use crate::registry::Registry;
 
 /// One task for each API, and what they found out last.
 #[derive(Debug)]
@@ -46,8 +46,9 @@ impl Routes {
         let (keeper, api) = before.map_or((None, None), |(keeper, api)| (Some(keeper), Some(api)));
         let known = keeper.as_ref().map(Keeper::documents).unwrap_or_default();
         let keeper = keeper.filter(|keeper| keeper.spec == one.spec);
-        let keeper =
-            keeper.unwrap_or_else(|| Keeper::start(&one.name, &one.spec, (&self.way, &self.registry), known, &self.news));
+        let keeper = keeper.unwrap_or_else(|| {
+            Keeper::start(&one.name, &one.spec, (&self.way, &self.registry), known, &self.news)
+        });
         let number = |key: &str| one.spec.get(key).and_then(Value::as_u64).and_then(|n| n.try_into().ok());
         let next = Api {
             group: text(&one.spec, "/group").to_owned(),

@@ -1,11 +1,11 @@
 //! The condition `Available`.
 
-use serde_json::{Value, json};
 use kube_api_kinds::apply::Live;
-use kube_api_storage::user::User;
-use kube_api_schema::error::Result;
 use kube_api_kinds::kinds::Part;
+use kube_api_schema::error::Result;
 use kube_api_schema::object::{field_mut, text};
+use kube_api_storage::user::User;
+use serde_json::{Value, json};
 
 use super::{GROUP, PLURAL};
 use crate::registry::own_options;

@@ -4,17 +4,17 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use kube_api_schema::error::Result;
+use kube_api_storage::reload::EVERY;
+use kube_api_storage::user::User;
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 use x509_parser::pem::Pem;
-use kube_api_storage::user::User;
-use kube_api_schema::error::Result;
-use kube_api_storage::reload::EVERY;
 
-use crate::policy::auth::RequestHeaders;
 use crate::bootstrap;
-use crate::registry::{Registry, Subject};
 use crate::net::serve::FrontProxies;
+use crate::policy::auth::RequestHeaders;
+use crate::registry::{Registry, Subject};
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "extension-apiserver-authentication";

@@ -3,14 +3,14 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use serde_json::Value;
+use kube_api_kinds::apply::Live;
 use kube_api_kinds::crd::rows::Rows;
 use kube_api_kinds::crd::{CLEANUP, conditions};
-use kube_api_kinds::apply::Live;
-use kube_api_schema::error::{Error, Result};
 use kube_api_kinds::kinds::{Kind, Part, Plain};
+use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, meta_list, set_meta};
 use kube_api_storage::request::{DeleteOptions, ListOptions, Query, WriteOptions};
+use serde_json::Value;
 
 use crate::registry::{Proposal, Registry, Subject};
 
@@ -147,10 +147,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use kube_api_storage::user::User;
-    use kube_api_storage::config::Config;
     use kube_api_kinds::kinds::Kinds;
+    use kube_api_storage::config::Config;
     use kube_api_storage::keys;
+    use kube_api_storage::user::User;
 
     #[tokio::test]
     async fn objects_of_a_later_definition_of_the_same_name_stay() {

@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use kube_store::Revision;
-use serde_json::Value;
+use kube_api_kinds::apply::Live;
 use kube_api_kinds::crd::definition::{is_in_condition, precedence};
 use kube_api_kinds::crd::names::Claims;
 use kube_api_kinds::crd::rows::{Rows, basis, rows};
 use kube_api_kinds::crd::{GROUP, PLURAL, conditions};
-use kube_api_kinds::apply::Live;
-use kube_api_storage::user::User;
-use kube_api_storage::cache::{Cache, Entry, Filter, Start, Watcher};
-use kube_api_schema::error::{Error, Result};
 use kube_api_kinds::kinds::{Kind, Part};
+use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta};
 use kube_api_schema::pointer::Reach;
+use kube_api_storage::cache::{Cache, Entry, Filter, Start, Watcher};
 use kube_api_storage::request::{ListOptions, Query};
+use kube_api_storage::user::User;
+use kube_store::Revision;
+use serde_json::Value;
 
 use super::cleanup;
 use crate::registry::own_options;
@@ -216,7 +216,9 @@ impl Known {
         let basis = basis(&definition);
         let rows = match before {
             Some(before) if before.basis == basis => before.rows,
-            _ if is_in_condition(&definition, "Established") => Arc::new(rows(&definition, super::conversion::webhook)),
+            _ if is_in_condition(&definition, "Established") => {
+                Arc::new(rows(&definition, super::conversion::webhook))
+            }
             _ => Arc::default(),
         };
         if let Some(spec) = definition.get_mut("spec").and_then(Value::as_object_mut) {

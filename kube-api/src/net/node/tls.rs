@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kube_api_pki::pki::Identity;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio::net::TcpStream;
-use kube_api_pki::pki::Identity;
 
 use super::{Connection, Direct, NodeAddress, NodeConnector};
 use crate::net::serve::TlsError;

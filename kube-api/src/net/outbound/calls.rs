@@ -6,14 +6,13 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use http::StatusCode;
+use kube_api_storage::metrics::family::Family;
+use kube_api_storage::metrics::spread::{MICRO, Spread, WHOLE};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use rustls::CertificateError;
-use kube_api_storage::metrics::family::Family;
-use kube_api_storage::metrics::spread::{MICRO, Spread, WHOLE};
-
 
 /// In seconds and in bytes, as upstream divides them.
 const SECONDS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0];

@@ -10,11 +10,11 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use kube_api_kinds::lookup::Lookup;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
-use kube_api_kinds::lookup::Lookup;
 
 use super::address::refusal;
 use super::calls;
@@ -77,6 +77,11 @@ impl Client {
     }
 
     async fn exchange(&self, lookup: &dyn Lookup, body: Bytes, timeout: Duration) -> Result<Reply, String> {
+        if let Some(webhook) = lookup.webhook(&self.target.host) {
+            let review = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
+            let answer = webhook.review(self.target.path_or_root(), review).await?;
+            return Ok(Reply { status: StatusCode::OK, body: answer.to_string().into() });
+        }
         // A connection that was kept may have ended meanwhile; the request has not gone anywhere then.
         while let Some(mut connection) = self.kept() {
             match connection.try_send_request(self.request(body.clone(), timeout)?).await {

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
-use serde_json::Value;
-use kube_api_schema::object::text;
 use kube_api_pki::pki::Identity;
+use kube_api_schema::object::text;
+use serde_json::Value;
 
 use super::Target;
 use super::tls::client_config;

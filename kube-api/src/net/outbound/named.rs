@@ -8,9 +8,9 @@ use bytes::Bytes;
 use http::Request;
 use http::header::{ACCEPT, USER_AGENT};
 use http_body_util::Full;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
+use serde_json::Value;
 
 use super::client::{Client, Reply};
 

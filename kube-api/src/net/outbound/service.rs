@@ -1,9 +1,8 @@
 //! Where a Service is dialled.
 
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::object::{list, text};
-
+use serde_json::Value;
 
 /// Host and port for one of a Service's ports, or in upstream's words why there are none.
 pub(crate) async fn locate(

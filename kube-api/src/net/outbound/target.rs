@@ -5,14 +5,13 @@ use std::sync::{Arc, LazyLock};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Uri};
+use kube_api_kinds::lookup::Lookup;
+use kube_api_schema::object::text;
+use kube_api_schema::pointer::Reach;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
-use kube_api_kinds::lookup::Lookup;
-use kube_api_schema::object::text;
-use kube_api_schema::pointer::Reach;
-
 
 /// What a `clientConfig` says.
 #[derive(Debug, Clone)]

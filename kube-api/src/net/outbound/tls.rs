@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use kube_api_pki::pki::Identity;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
-use kube_api_pki::pki::Identity;
 
 use super::target::SYSTEM;
 

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tokio::sync::watch;
 use kube_api_pki::pki::Identity;
 use kube_api_storage::reload::EVERY;
+use tokio::sync::watch;
 
 use super::{FrontProxies, ServeConfig, TlsError, TlsLimits};
 

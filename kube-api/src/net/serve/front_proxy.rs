@@ -1,13 +1,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use kube_api_pki::pki::Identity;
 use parking_lot::RwLock;
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use x509_parser::prelude::{FromDer, X509Certificate};
-use kube_api_pki::pki::Identity;
 
 use super::tls::certificates;
 use super::{TlsError, tls_config};

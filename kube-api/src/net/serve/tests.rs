@@ -2,11 +2,11 @@ mod limits;
 
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
+use kube_api_pki::pki::{Identity, Pki, Subject};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
-use kube_api_pki::pki::{Identity, Pki, Subject};
 
 use super::*;
 

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use kube_api_pki::pki::Identity;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -7,8 +8,6 @@ use rustls::server::{ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{RootCertStore, SupportedCipherSuite, SupportedProtocolVersion};
-use kube_api_pki::pki::Identity;
-
 
 /// Why a TLS configuration could not be made.
 #[derive(Debug, thiserror::Error)]

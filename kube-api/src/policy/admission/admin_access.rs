@@ -1,11 +1,11 @@
 //! Who may look into devices that others use: only claims in namespaces that are marked for it.
 
 use async_trait::async_trait;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{Admission, Operation, Review};
 

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_kinds::notes;
 use kube_api_schema::error::Result;
+use serde_json::Value;
 
 use super::phase::{Phase, Reviews};
 use super::policy::{self, MutatingPolicies, Policies, ValidatingPolicies};
 use super::webhook::{self, Asking, MutatingWebhooks, ValidatingWebhooks};
 use super::{Admission, CONNECT, Review, action};
-use crate::policy::auth::Authorizer;
 use crate::catalog::Reader;
 use crate::catalog::view::KindName;
+use crate::policy::auth::Authorizer;
 
 /// What describes steps.
 const KINDS: [&[KindName]; 4] =
@@ -23,7 +23,11 @@ const KINDS: [&[KindName]; 4] =
 ///
 /// # Errors
 /// When these objects cannot be read.
-pub(crate) async fn start(chain: &mut Chain, reader: &Reader, authorizer: &Arc<dyn Authorizer>) -> Result<()> {
+pub(crate) async fn start(
+    chain: &mut Chain,
+    reader: &Reader,
+    authorizer: &Arc<dyn Authorizer>,
+) -> Result<()> {
     // A view waits for its caches, however long the store is gone.
     for kinds in KINDS {
         for name in kinds {
@@ -80,7 +84,12 @@ impl Chain {
     }
 
     /// Lets every step refuse a connection.
-    pub(crate) async fn connect(&self, lookup: &dyn Lookup, review: &Review<'_>, options: &Value) -> Result<()> {
+    pub(crate) async fn connect(
+        &self,
+        lookup: &dyn Lookup,
+        review: &Review<'_>,
+        options: &Value,
+    ) -> Result<()> {
         let mut watch = self.reviews.phase(Phase::Validate, CONNECT);
         for (at, step) in self.steps(review) {
             watch.step(at, step.connect(review, options, lookup).await)?;
@@ -91,7 +100,8 @@ impl Chain {
 
     /// Lets every step change the object, and once more if one has changed it that others should have seen.
     pub(crate) async fn admit(
-        &self, lookup: &dyn Lookup,
+        &self,
+        lookup: &dyn Lookup,
         review: &Review<'_>,
         object: &mut Value,
         old: Option<&Value>,
@@ -105,7 +115,13 @@ impl Chain {
         if again { self.mutate(lookup, review, object, old).await } else { Ok(()) }
     }
 
-    async fn mutate(&self, lookup: &dyn Lookup, review: &Review<'_>, object: &mut Value, old: Option<&Value>) -> Result<()> {
+    async fn mutate(
+        &self,
+        lookup: &dyn Lookup,
+        review: &Review<'_>,
+        object: &mut Value,
+        old: Option<&Value>,
+    ) -> Result<()> {
         let mut watch = self.reviews.phase(Phase::Admit, action(review.operation));
         for (at, step) in self.steps(review) {
             watch.step(at, step.admit(review, object, old, lookup).await)?;
@@ -116,7 +132,8 @@ impl Chain {
 
     /// Lets every step refuse.
     pub(crate) async fn check(
-        &self, lookup: &dyn Lookup,
+        &self,
+        lookup: &dyn Lookup,
         review: &Review<'_>,
         object: Option<&Value>,
         old: Option<&Value>,
@@ -135,7 +152,8 @@ impl Chain {
 
     /// What every step has to tell the author of a write that is about to happen.
     pub(crate) async fn advice(
-        &self, lookup: &dyn Lookup,
+        &self,
+        lookup: &dyn Lookup,
         review: &Review<'_>,
         object: &Value,
         old: Option<&Value>,
@@ -160,8 +178,8 @@ mod tests {
 
     use super::*;
     use crate::policy::auth::SystemAuthorizer;
-    use kube_api_storage::config::Config;
     use kube_api_kinds::kinds::Kinds;
+    use kube_api_storage::config::Config;
 
     /// A store that cannot be reached.
     #[derive(Debug)]
@@ -201,9 +219,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_start_without_a_store_ends() {
         let kinds = Arc::clone(Kinds::builtin());
-        let (mut chain, reader) = (Chain::new(Vec::new()), Reader::start(Arc::new(Gone), kinds, Config::default()));
+        let (mut chain, reader) =
+            (Chain::new(Vec::new()), Reader::start(Arc::new(Gone), kinds, Config::default()));
         let authorizer: Arc<dyn Authorizer> = Arc::new(SystemAuthorizer);
-        let started = tokio::time::timeout(Duration::from_secs(60), start(&mut chain, &reader, &authorizer)).await;
+        let started =
+            tokio::time::timeout(Duration::from_secs(60), start(&mut chain, &reader, &authorizer)).await;
         assert!(matches!(started, Ok(Err(crate::Error::Unavailable(_)))), "{started:?}");
     }
 }

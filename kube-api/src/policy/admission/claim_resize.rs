@@ -1,10 +1,10 @@
 //! PersistentVolumeClaimResize: only claims grow whose class allows it.
 
 use async_trait::async_trait;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
+use serde_json::Value;
 
 use super::{Admission, Operation, Review};
 use crate::quantity::Quantity;

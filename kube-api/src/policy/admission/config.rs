@@ -1,6 +1,5 @@
 //! Settings of admission.
 
-
 use kube_api_schema::error::{Error, Result};
 
 use super::optional;

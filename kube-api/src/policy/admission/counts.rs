@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use kube_api_storage::metrics::family::{Family, Plain};
+use kube_api_storage::metrics::spread::{MICRO, Spread};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::counter::Counter;
-use kube_api_storage::metrics::family::{Family, Plain};
-use kube_api_storage::metrics::spread::{MICRO, Spread};
-
 
 /// In seconds, as upstream divides them: phases and steps, calls of webhooks, conditions, and expressions of policies.
 const STEPS: &[f64] = &[0.005, 0.025, 0.1, 0.5, 1.0, 2.5];

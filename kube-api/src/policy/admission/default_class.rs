@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{meta, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{Admission, Operation, Review};
 

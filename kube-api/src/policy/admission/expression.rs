@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use kube_api_cel::{Environment, Failure, Program, Question, Ruling, Rulings, Scope, Type, Value as Cel};
-use serde_json::{Value, json};
-use kube_api_storage::user::User;
 use kube_api_schema::error::Result;
 use kube_api_schema::pointer::Reach;
+use kube_api_storage::user::User;
+use serde_json::{Value, json};
 
 use super::matching::{self, Matched, Write};
 use crate::policy::auth;

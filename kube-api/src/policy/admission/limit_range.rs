@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use serde_json::{Map, Value};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::budget;
 use kube_api_schema::budget::Cost;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use serde_json::{Map, Value};
 
 use super::totals::{Amounts, amounts, is_shared, of_containers};
 use super::{Admission, Operation, Review};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kube_api_storage::config::Config;
 use kube_api_schema::error::{Error, Result};
+use kube_api_storage::config::Config;
 
 use super::admin_access::DeviceAdminAccess;
 use super::certificate::{CertificateSubjectRestriction, ConditionTimes};
@@ -24,8 +24,8 @@ use super::service_account::ServiceAccount;
 use super::signer;
 use super::topology_labels::PodTopologyLabels;
 use super::{Admission, AdmissionConfig, Chain, chain, optional};
-use crate::policy::auth::Authorizer;
 use crate::catalog::Reader;
+use crate::policy::auth::Authorizer;
 
 type Step = Arc<dyn Admission>;
 

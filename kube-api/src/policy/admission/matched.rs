@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
-use kube_api_schema::budget;
 use kube_api_kinds::convert;
-use kube_api_schema::error::{Error, Result};
 use kube_api_kinds::kinds::Kind;
-use kube_api_schema::schema::{FieldValidation, SchemaRef};
 use kube_api_kinds::kinds::scale;
+use kube_api_schema::budget;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::schema::{FieldValidation, SchemaRef};
+use serde_json::Value;
 
 use super::matching::Write;
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
+use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result, Target};
-use kube_api_kinds::kinds::Kind;
 use kube_api_schema::pointer::Reach;
 use kube_api_schema::selector::LabelSelector;
+use serde_json::Value;
 
 pub(super) use super::matched::Matched;
 use super::{Review, namespace};

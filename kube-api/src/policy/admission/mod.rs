@@ -41,21 +41,20 @@ mod webhook;
 use std::fmt::Debug;
 
 use async_trait::async_trait;
-use serde_json::Value;
-use kube_api_storage::user::User;
-use kube_api_schema::error::{Result, Target};
 use kube_api_kinds::kinds::Kind;
-
+use kube_api_schema::error::{Result, Target};
+use kube_api_storage::user::User;
+use serde_json::Value;
 
 pub(crate) use chain::Chain;
-pub use kube_api_kinds::lookup::Lookup;
 pub use config::AdmissionConfig;
 pub(crate) use counts::Counts;
+pub use kube_api_kinds::lookup::{Lookup, Webhook};
+pub use kube_api_kinds::notes::AuditAnnotations;
 pub(crate) use kube_api_values::totals;
 pub(crate) use lineup::Lineup;
 pub(crate) use namespace::stays;
 pub(crate) use node_restriction::NodeRestriction;
-pub use kube_api_kinds::notes::AuditAnnotations;
 pub use pod_security::PodSecurityConfig;
 
 /// What a write does.

@@ -3,8 +3,8 @@
 //! As upstream: what volumes and variables of containers of every sort name has to be among the account's `secrets`, and what images are
 //! pulled with among its `imagePullSecrets`. Secrets within projected volumes are not looked at.
 
-use serde_json::Value;
 use kube_api_schema::object::{meta, text};
+use serde_json::Value;
 
 use crate::policy::auth::{What, of_pod};
 

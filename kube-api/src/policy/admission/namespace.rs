@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{is_deleting, meta, text};
+use serde_json::Value;
 
 use super::{Admission, Operation, Review};
 

@@ -1,9 +1,9 @@
 //! TaintNodesByCondition: a new node takes no pods until it is ready.
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
+use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review};
 

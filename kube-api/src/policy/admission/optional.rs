@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, list, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Value, json};
 
 use super::{Admission, AdmissionConfig, Review, pod_security};
 
@@ -159,6 +159,10 @@ impl Admission for Unprivileged {
             .map(|path| FieldError::forbidden(path[1..].replace('/', "."), "disallowed by cluster policy"));
         let errors: Vec<_> = errors.collect();
         let (kind, group) = (review.kind.kind.to_string(), review.kind.group.to_string());
-        if errors.is_empty() { Ok(()) } else { Err(Error::Invalid { kind, group, name: review.name.to_owned(), errors }) }
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::Invalid { kind, group, name: review.name.to_owned(), errors })
+        }
     }
 }

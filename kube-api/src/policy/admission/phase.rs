@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use tokio::time::Instant;
 use kube_api_schema::error::Result;
 use kube_api_storage::metrics::spread::Spread;
+use tokio::time::Instant;
 
 use super::matching::Action;
 use super::{Admission, Counts};

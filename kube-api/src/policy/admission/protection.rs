@@ -1,9 +1,9 @@
 //! StorageObjectInUseProtection: volumes and claims stay until nobody uses them.
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
+use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review};
 

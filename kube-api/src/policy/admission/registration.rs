@@ -2,11 +2,11 @@
 
 use async_trait::async_trait;
 use kube_api_cel::{Environment, Type};
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
+use serde_json::Value;
 
 use super::expression::{compile, environment};
 use super::webhook::GROUP;

@@ -1,9 +1,9 @@
 //! Who asks for a certificate: signers rely on it, so the request's author does not get to say it.
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
+use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review};
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::{Map, Value};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Map, Value};
 
 use super::{Admission, Operation, Review, tolerations};
 use crate::quantity::Quantity;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review, mountable};
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_storage::user::User;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use kube_api_storage::user::User;
+use serde_json::Value;
 
 use super::{Admission, Operation, Review};
 use crate::policy::auth::{Authorizer, Question};

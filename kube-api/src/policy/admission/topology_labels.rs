@@ -1,10 +1,10 @@
 //! PodTopologyLabels: a pod says in which zone and region it runs.
 
 use async_trait::async_trait;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{field_mut, map_mut, text};
+use serde_json::Value;
 
 use super::{Admission, Operation, Review};
 

@@ -5,11 +5,10 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use kube_api_schema::object::text;
+use kube_api_storage::user::User;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
-use kube_api_storage::user::User;
-use kube_api_schema::object::text;
-
 
 /// How much is told about a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]

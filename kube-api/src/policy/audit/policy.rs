@@ -1,11 +1,11 @@
 //! Which requests are told about, and how much.
 
-use serde_json::Value;
-use kube_api_storage::user::User;
 use kube_api_schema::decode::{MediaType, decode};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use kube_api_storage::request::RequestInfo;
+use kube_api_storage::user::User;
+use serde_json::Value;
 
 use super::rule::{self, Rule, stages};
 use super::{Level, Stage};

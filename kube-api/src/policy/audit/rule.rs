@@ -1,11 +1,11 @@
 //! One rule of a policy.
 
-use serde_json::Value;
-use kube_api_storage::user::User;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names;
 use kube_api_schema::object::text;
 use kube_api_storage::request::RequestInfo;
+use kube_api_storage::user::User;
+use serde_json::Value;
 
 use super::policy::{Scope, bit};
 use super::{Level, Stage};

@@ -4,11 +4,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request};
+use kube_api_storage::request::RequestInfo;
+use kube_api_storage::user::User;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
-use kube_api_storage::user::User;
-use kube_api_storage::request::RequestInfo;
 
 use super::outlet::{Channel, Outlet};
 use super::*;

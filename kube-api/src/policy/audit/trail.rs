@@ -6,13 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
-use prometheus_client::registry::Registry;
-use tokio::runtime::Handle;
-use kube_api_storage::user::User;
-use kube_api_storage::body::Body;
 use kube_api_clock::Clock;
 use kube_api_schema::error::{Error, Result};
+use kube_api_storage::body::Body;
 use kube_api_storage::request::{RequestInfo, Verb};
+use kube_api_storage::user::User;
+use prometheus_client::registry::Registry;
+use tokio::runtime::Handle;
 
 use super::metrics::AuditMetrics;
 use super::policy::Scope;

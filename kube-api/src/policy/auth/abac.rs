@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde::Deserialize;
-use serde_json::Value;
-use kube_api_storage::user::AUTHENTICATED;
-use kube_api_storage::user::User;
 use kube_api_schema::object::text;
 use kube_api_storage::request::RequestInfo;
+use kube_api_storage::user::AUTHENTICATED;
+use kube_api_storage::user::User;
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::configuration::ConfigurationError;
 use super::{Attributes, Authorizer, Decision, PolicyRule, Question, RuleList, Verdict};

@@ -4,21 +4,21 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::Value;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
-use kube_api_storage::user::AUTHENTICATED;
-use kube_api_storage::user::User;
 use kube_api_schema::error::{Error, Result};
+use kube_api_storage::user::AUTHENTICATED;
 use kube_api_storage::user::InProcess;
+use kube_api_storage::user::User;
+use serde_json::Value;
 
 use super::account::{Accepted, Tokens};
 use super::bearer::BootstrapTokens;
 use super::credential::bearer;
 use super::{Anonymous, Authentication, AuthenticationFile, RequestHeaders, TokenAuthenticator};
-use crate::policy::admission::AuditAnnotations;
 use crate::catalog::Reader;
 use crate::net::serve::{ClientCertificate, Credential, FrontProxy};
+use crate::policy::admission::AuditAnnotations;
 
 /// What authentication needs of a server: reads, and the one write that records the use of a legacy token.
 #[async_trait]

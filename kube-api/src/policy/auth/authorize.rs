@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 
 use async_trait::async_trait;
-use kube_api_storage::user::User;
 use kube_api_schema::error::{Error, Target};
 use kube_api_storage::request::{RequestInfo, Verb};
+use kube_api_storage::user::User;
 
 use super::{Question, RuleList, Verdict, rules};
 
@@ -65,7 +65,8 @@ impl Authorizer for SystemAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         let Attributes { user, info } = attributes;
         let is_task = user.is_in("system:masters") || rules::allow(&user.name, &user.groups, info);
-        if is_task || is_public(info) || (user.is_in(kube_api_storage::user::AUTHENTICATED) && is_basic(info)) {
+        if is_task || is_public(info) || (user.is_in(kube_api_storage::user::AUTHENTICATED) && is_basic(info))
+        {
             return Decision::Allow;
         }
         Decision::NoOpinion(String::new())

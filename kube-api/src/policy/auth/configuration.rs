@@ -1,10 +1,9 @@
 //! Files of the group `apiserver.config.k8s.io`.
 
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -3,7 +3,6 @@
 use kube_api_cel::{Environment, MAX_COST, Program, Scope, Type, Value as Cel};
 use kube_api_schema::field::FieldError;
 
-
 /// An expression with its text.
 #[derive(Debug)]
 pub(super) struct Expression {

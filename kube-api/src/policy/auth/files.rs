@@ -5,14 +5,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use parking_lot::RwLock;
-use kube_api_storage::user::User;
 use kube_api_clock::Clock;
-use kube_api_storage::reload::{Reloads, Watched};
 use kube_api_pki::token::TokenError;
+use kube_api_storage::reload::{Reloads, Watched};
+use kube_api_storage::user::User;
+use parking_lot::RwLock;
 
 use super::chain::Chain;
-use super::{Anonymous, Attributes, AuthenticationConfiguration, AuthorizationConfiguration, AuthorizationMode, AuthorizationStep, Authorizer, Decision, OidcUsers, Question, RuleList, TokenAuthenticator, TokenOwner, Verdict};
+use super::{
+    Anonymous, Attributes, AuthenticationConfiguration, AuthorizationConfiguration, AuthorizationMode,
+    AuthorizationStep, Authorizer, Decision, OidcUsers, Question, RuleList, TokenAuthenticator, TokenOwner,
+    Verdict,
+};
 
 /// The file of `--authentication-config`, for [`Authentication::file`](super::Authentication::file). Its providers may change while the server
 /// runs, and who may come without credentials may not, as upstream.

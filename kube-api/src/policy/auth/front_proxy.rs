@@ -1,10 +1,9 @@
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName};
-use kube_api_storage::user::User;
-use kube_api_storage::user::AUTHENTICATED;
 use kube_api_storage::request::unescape;
-
+use kube_api_storage::user::AUTHENTICATED;
+use kube_api_storage::user::User;
 
 /// The headers in which front proxies say for whom a request is, and whose count.
 #[derive(Debug, Clone)]

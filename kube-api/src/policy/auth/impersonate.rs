@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use http::HeaderMap;
-use kube_api_storage::user::AUTHENTICATED;
-use kube_api_storage::user::User;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::names;
 use kube_api_storage::request::unescape;
+use kube_api_storage::user::AUTHENTICATED;
+use kube_api_storage::user::User;
 
 use super::{Authorizer, Question};
 

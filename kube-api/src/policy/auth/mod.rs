@@ -68,12 +68,12 @@ pub use chain::{AuthorizationMode, UnknownMode};
 pub use configuration::ConfigurationError;
 pub use files::{AuthenticationFile, AuthorizationFile};
 pub use front_proxy::RequestHeaders;
+pub use kube_api_storage::user::User;
 pub use oidc::{AuthenticationConfiguration, ClassicProvider, OidcUsers};
 pub use question::{Question, RuleList, Verdict};
 pub use rbac::PolicyRule;
 pub use settings::{Anonymous, Authentication, ServiceAccountTokens};
 pub use step::AuthorizationStep;
-pub use kube_api_storage::user::User;
 pub use webhook::{
     AuthorizationConfiguration, ReviewVersion, TokenWebhook, UnknownVersion, WebhookAuthorizer,
     WebhookSettings,

@@ -1,8 +1,6 @@
 //! What the cluster's own parts may do, as tables.
 
-
 use kube_api_storage::request::RequestInfo;
-
 
 /// The parts that may do everything.
 const ALL_POWERFUL: [&str; 2] = ["system:kube-controller-manager", "system:kube-scheduler"];
@@ -101,8 +99,8 @@ mod tests {
     use http::Method;
 
     use super::super::{Attributes, Authorizer, Decision, SystemAuthorizer};
-    use kube_api_storage::user::User;
     use super::*;
+    use kube_api_storage::user::User;
 
     async fn check(name: &str, groups: &[&str], cases: &[(&str, &str, bool)]) {
         for (method, target, allowed) in cases {

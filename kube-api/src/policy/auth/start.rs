@@ -11,9 +11,9 @@ use super::node::NodeAuthorizer;
 use super::rbac::{self, NoEscalation, Rbac, Rights};
 use super::step::has;
 use super::{AuthorizationMode, AuthorizationStep, Authorizer, SystemAuthorizer};
+use crate::catalog::Reader;
 use crate::policy::admission;
 use crate::policy::admission::NodeRestriction;
-use crate::catalog::Reader;
 
 /// The authorizer of these steps, after `own` if there is one. For [`AuthorizationMode::Rbac`] writes are
 /// kept from granting more than their authors have; for [`AuthorizationMode::Node`] nodes are kept from writing what is not

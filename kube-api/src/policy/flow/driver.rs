@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_api_storage::user::User;
+use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache::Sizes;
 use kube_api_storage::config::Config;
-use kube_api_schema::error::{Error, Result};
 use kube_api_storage::request::{Query, RequestInfo, Verb};
+use kube_api_storage::user::User;
 
 use super::due::Due;
 use super::level::Levels;
@@ -37,7 +37,10 @@ pub(crate) struct Flow {
 
 impl Flow {
     /// Makes the objects that every cluster has, and begins to follow all of them.
-    pub(crate) async fn start<W: Future<Output = ()>>(reader: &Reader, write: impl FnOnce(Vec<Due>) -> W) -> Result<Self> {
+    pub(crate) async fn start<W: Future<Output = ()>>(
+        reader: &Reader,
+        write: impl FnOnce(Vec<Due>) -> W,
+    ) -> Result<Self> {
         let Config { max_requests_inflight, max_mutating_requests_inflight, request_timeout, .. } =
             &reader.config;
         let total = max_requests_inflight.saturating_add(*max_mutating_requests_inflight);

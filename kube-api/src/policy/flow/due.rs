@@ -1,8 +1,8 @@
 //! What has to be done about the stored objects.
 
-use serde_json::{Value, json};
 use kube_api_schema::object::{field_mut, map_mut, meta, meta_mut, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Value, json};
 
 use super::defaults::{Default, defaults};
 use super::{GROUP, LEVELS, SCHEMAS};

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
+use kube_api_schema::object::{meta, text};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use kube_api_schema::object::{meta, text};
 
 use super::borrow::{self, Claim, nominal, percent, smooth};
 use super::demand::Seen;

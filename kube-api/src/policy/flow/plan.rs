@@ -4,11 +4,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use http::HeaderValue;
-use serde::Deserialize;
-use serde_json::Value;
-use kube_api_storage::user::User;
 use kube_api_schema::object::{meta, text};
 use kube_api_storage::request::RequestInfo;
+use kube_api_storage::user::User;
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::defaults::defaults;
 use super::due::{Due, due};

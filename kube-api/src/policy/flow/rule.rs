@@ -1,9 +1,8 @@
 //! Which requests a flow schema is about.
 
-use serde::{Deserialize, Deserializer};
-use kube_api_storage::user::User;
 use kube_api_storage::request::RequestInfo;
-
+use kube_api_storage::user::User;
+use serde::{Deserialize, Deserializer};
 
 /// A list that may be absent or `null`.
 fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {

@@ -3,10 +3,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
+use kube_api_storage::request::RequestInfo;
+use kube_api_storage::user::User;
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use kube_api_storage::user::User;
-use kube_api_storage::request::RequestInfo;
 
 use super::borrow::{Claim, share};
 use super::defaults::defaults;

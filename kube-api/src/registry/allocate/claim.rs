@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-use kube_api_storage::user::User;
 use kube_api_schema::error::Result;
+use kube_api_storage::user::User;
+use serde_json::Value;
 
 use super::families;
 use super::records::{Holder, key};

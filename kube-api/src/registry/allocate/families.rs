@@ -1,8 +1,8 @@
 //! Which families of addresses a service has.
 
-use serde_json::{Map, Value, json};
 use kube_api_kinds::kinds::needs;
 use kube_api_schema::field::FieldError;
+use serde_json::{Map, Value, json};
 
 use super::share::family;
 

@@ -1,9 +1,9 @@
 //! The ranges that service addresses come from.
 
 use ipnet::IpNet;
-use serde_json::Value;
 use kube_api_schema::object::is_deleting;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use crate::catalog::view::{KindName, Objects};
 

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use jiff::Timestamp;
-use kube_store::{KeyValue, PutRequest, RangeContent, RangeRequest, Revision, StoreExt, Swap};
-use serde_json::{Value, json};
 use kube_api_schema::error::Result;
 use kube_api_schema::object;
 use kube_api_schema::object::{meta, text};
+use kube_store::{KeyValue, PutRequest, RangeContent, RangeRequest, Revision, StoreExt, Swap};
+use serde_json::{Value, json};
 
 use super::ranges::{RANGE_KINDS, usable_ranges};
 use super::share::{Share, family};

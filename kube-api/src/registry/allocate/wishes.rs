@@ -1,10 +1,10 @@
 //! What a service wants, and where it is written.
 
-use serde_json::{Value, json};
 use kube_api_kinds::kinds::needs;
 use kube_api_schema::error::Error;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{list, text};
+use serde_json::{Value, json};
 
 use super::share::Share;
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use kube_api_kinds::kinds::metadata;
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
-use kube_api_kinds::kinds::metadata;
 use kube_api_schema::names;
 use kube_api_schema::object::{meta, text};
 use kube_api_schema::pointer::Reach;
 use kube_api_storage::request::WriteOptions;
+use serde_json::Value;
 
 use super::{Output, done};
 use crate::policy::admission::{Operation, Review};

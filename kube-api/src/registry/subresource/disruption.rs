@@ -1,11 +1,10 @@
 //! What a disruption budget says about the eviction of a pod.
 
-use serde_json::{Value, json};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{field_mut, meta, text};
 use kube_api_schema::pointer::Reach;
 use kube_api_schema::selector::LabelSelector;
-
+use serde_json::{Value, json};
 
 /// So many evictions may wait until a controller has seen them.
 const MAX_UNSEEN: usize = 2000;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
-use kube_api_kinds::notes;
 use kube_api_kinds::apply::Live;
-use kube_api_storage::user::User;
-use kube_api_schema::error::{Error, Result};
 use kube_api_kinds::kinds::Part;
+use kube_api_kinds::notes;
+use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, text};
 use kube_api_storage::request::{DeleteOptions, Query, WriteOptions};
+use kube_api_storage::user::User;
+use serde_json::{Value, json};
 
 use super::{Output, disruption, done};
 use crate::policy::admission::{Operation, Review};

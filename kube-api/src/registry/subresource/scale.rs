@@ -1,14 +1,14 @@
 //! `scale`: the number of replicas of anything that has one, as an `autoscaling/v1` Scale.
 
-use serde_json::{Value, json};
 use kube_api_kinds::apply::Live;
-use kube_api_schema::error::Result;
-use kube_api_schema::field::FieldError;
 use kube_api_kinds::kinds::Part;
 use kube_api_kinds::kinds::scale::{scale, scaled, set};
+use kube_api_schema::error::Result;
+use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta};
 use kube_api_schema::pointer::Reach;
 use kube_api_storage::request::WriteOptions;
+use serde_json::{Value, json};
 
 use super::{Input, Output, checked};
 use crate::registry::{Configuration, Form, PatchType, Proposal, Registry, Subject, apply_patch};
@@ -88,4 +88,3 @@ fn replicas(subject: &Subject, form: &Form<'_>, current: &Value, wanted: &Value)
     }
     Ok(object)
 }
-

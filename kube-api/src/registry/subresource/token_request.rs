@@ -1,14 +1,14 @@
 //! `serviceaccounts/token`: tokens for an account, bound to what they are made for.
 
 use jiff::Timestamp;
-use serde_json::{Map, Value, json};
 use kube_api_kinds::notes;
+use kube_api_pki::token::{Audiences, Bound, Claims, Kubernetes};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta, set_meta, text};
 use kube_api_schema::pointer::Reach;
 use kube_api_storage::request::WriteOptions;
-use kube_api_pki::token::{Audiences, Bound, Claims, Kubernetes};
+use serde_json::{Map, Value, json};
 
 use super::Output;
 use crate::policy::admission::{Operation, Review};

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderValue, Method};
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::selector::FieldSelector;
+use kube_api_storage::request::{Query, RequestInfo, Verb};
+use kube_api_storage::user::User;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
-use kube_api_storage::user::User;
-use kube_api_schema::error::{Error, Result};
-use kube_api_storage::request::{Query, RequestInfo, Verb};
-use kube_api_schema::selector::FieldSelector;
 
 use crate::policy::audit::Trail;
 use crate::policy::flow::{Schema, Seat};

@@ -1,6 +1,5 @@
 //! The audit log learns of a request, also of one whose sender is unknown.
 
-
 use kube_api_schema::error::Result;
 
 use super::{Arrival, Inner};

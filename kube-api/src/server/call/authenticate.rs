@@ -1,6 +1,5 @@
 //! Who sends a request.
 
-
 use kube_api_schema::error::Result;
 
 use super::{Arrival, Inner};

@@ -1,6 +1,5 @@
 //! Whether the sender may.
 
-
 use kube_api_schema::error::Result;
 
 use super::arrival::take;

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response};
 use kube_api_kinds::notes;
-use kube_api_storage::body::Body;
 use kube_api_schema::error::Result;
-use kube_api_storage::request::{Accept, Offer, RequestInfo};
-use kube_api_storage::encode;
 use kube_api_schema::protobuf;
+use kube_api_storage::body::Body;
+use kube_api_storage::encode;
+use kube_api_storage::request::{Accept, Offer, RequestInfo};
 
 use super::{Call, Inner};
 use crate::policy::admission::AuditAnnotations;

@@ -1,14 +1,14 @@
 //! What every answer gets, and who learns of it.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
-use kube_api_storage::body::Body;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::request::error_format;
+use kube_api_storage::body::Body;
 use kube_api_storage::encode;
+use kube_api_storage::request::error_format;
 
 use super::{Inner, Record};
-use crate::server::{answer, inflight};
 use crate::server::metrics;
+use crate::server::{answer, inflight};
 
 /// What tells a client which schema and level of priority its request belongs to.
 const PRIORITY: [HeaderName; 2] = [

@@ -1,6 +1,5 @@
 //! For whom a request is made.
 
-
 use kube_api_schema::error::Result;
 
 use super::arrival::take;

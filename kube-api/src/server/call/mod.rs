@@ -17,10 +17,10 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
-use kube_api_storage::user::User;
-use kube_api_storage::body::Body;
 use kube_api_schema::error::{Error, Result};
+use kube_api_storage::body::Body;
 use kube_api_storage::request::{Accept, Offer, Query, RequestInfo};
+use kube_api_storage::user::User;
 
 use super::{Inner, ResponseFuture};
 use arrival::{Arrival, Record};

@@ -1,9 +1,9 @@
 //! When it is a request's turn. Callers in this process never wait, and neither does what goes on for long, but for a watch that begins.
 
-use tokio::time::Instant;
-use kube_api_storage::user::InProcess;
 use kube_api_schema::error::Result;
 use kube_api_storage::request::Verb;
+use kube_api_storage::user::InProcess;
+use tokio::time::Instant;
 
 use super::{Arrival, Inner};
 use crate::server::inflight;

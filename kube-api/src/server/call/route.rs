@@ -7,8 +7,8 @@ use futures::StreamExt;
 use http::header::UPGRADE;
 use http::{HeaderValue, Response};
 use http_body_util::{BodyExt, Limited};
-use kube_api_storage::body::Body;
 use kube_api_schema::error::{Error, Result};
+use kube_api_storage::body::Body;
 use kube_api_storage::request::{Accept, Offer, Verb};
 
 use super::{Arrival, Call, Incoming, Inner, timed_out};

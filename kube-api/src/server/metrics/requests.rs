@@ -6,13 +6,15 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use http::StatusCode;
+use kube_api_storage::metrics::spread::{
+    ANSWERS, EVENTS, LIFETIMES, MICRO, OBJECTIVES, SECONDS, Spread, WHOLE,
+};
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
-use kube_api_storage::metrics::spread::{ANSWERS, EVENTS, LIFETIMES, MICRO, OBJECTIVES, SECONDS, Spread, WHOLE};
 
 use super::Target;
 

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use kube_api_schema::object::meta;
+use kube_api_schema::pointer::Reach;
+use kube_api_storage::cache::{Cache, Sizes};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use serde_json::Value;
-use kube_api_storage::cache::{Cache, Sizes};
-use kube_api_schema::object::meta;
-use kube_api_schema::pointer::Reach;
 
 use crate::registry::Registry;
 

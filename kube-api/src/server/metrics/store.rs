@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use kube_api_storage::metrics::spread::{MICRO, SECONDS, Spread};
 use kube_store::{
     KeyRange, LeaseRequest, LeaseResponse, Op, RangeRequest, RangeResponse, Result, Revision, Store,
     StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
@@ -17,8 +18,6 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::time::Instant;
-use kube_api_storage::metrics::spread::{MICRO, SECONDS, Spread};
-
 
 /// Counts what goes to another store.
 #[derive(Debug)]

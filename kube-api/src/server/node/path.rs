@@ -2,13 +2,12 @@
 
 use std::fmt::Write;
 
-use serde_json::Value;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
 use kube_api_storage::request::{Query, RequestInfo};
-
+use serde_json::Value;
 
 /// The path and the query on the agent.
 pub(super) fn agent_path(info: &RequestInfo, pod: &Value, query: &Query<'_>) -> Result<String> {

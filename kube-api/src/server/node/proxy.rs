@@ -8,18 +8,20 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::BodyStream;
-use serde_json::Value;
-use kube_api_storage::body::Body;
 use kube_api_schema::error;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use kube_api_storage::body::Body;
 use kube_api_storage::request::RequestInfo;
+use serde_json::Value;
 
 use super::rewrite::Place;
 use super::target::{Target, endpoints, first_port, port_name};
 use super::{address, refused};
-use crate::net::node::{NodeAddress, NodeBody, NodeConnector, NodeError, forward, is_reachable, pass, reachable};
+use crate::net::node::{
+    NodeAddress, NodeBody, NodeConnector, NodeError, forward, is_reachable, pass, reachable,
+};
 use crate::server::call::{Call, Incoming};
 use crate::server::{Inner, answer};
 

@@ -1,10 +1,9 @@
 //! What `NAME`, `NAME:PORT` and `SCHEME:NAME:PORT` mean in the address of a proxy.
 
-use serde_json::Value;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{meta, text};
 use kube_api_schema::pointer::Reach;
-
+use serde_json::Value;
 
 /// Something that a request is passed on to.
 #[derive(Debug, PartialEq, Eq)]

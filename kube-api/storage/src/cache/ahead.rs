@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use kube_store::Revision;
 use kube_api_schema::dated::Dated;
-
+use kube_store::Revision;
 
 /// Bytes that may wait for the watch. Beyond them nothing is answered from here until it has caught up.
 const BUDGET: usize = 8 * 1024 * 1024;

@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kube_store::{Event, EventKind, KeyValue, Revision};
 use kube_api_schema::error::{Error, Result};
+use kube_store::{Event, EventKind, KeyValue, Revision};
 
 use super::entry::Entry;
 

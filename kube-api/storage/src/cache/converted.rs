@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kube_api_kinds::convert;
+use kube_api_kinds::convert::Converter;
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object;
+use kube_api_schema::selector::{FieldSelector, LabelSelector};
 use kube_store::Revision;
 use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio_util::sync::CancellationToken;
-use kube_api_kinds::convert;
-use kube_api_kinds::convert::Converter;
-use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Kind;
-use kube_api_schema::object;
-use kube_api_schema::selector::{FieldSelector, LabelSelector};
 
 use super::change::{Change, ChangeKind};
 use super::driver::{Cache, Shared};

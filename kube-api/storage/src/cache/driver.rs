@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::dated::Dated;
+use kube_api_schema::error::{Error, Result};
 use kube_store::{Revision, Store, StoreExt, WatchProgress};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use kube_api_schema::dated::Dated;
-use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Kind;
 
 use super::converted::Source;
 use super::entry::Entry;

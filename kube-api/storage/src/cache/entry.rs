@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kube_api_kinds::kinds::Kind;
+use kube_api_schema::dated::Dated;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object;
+use kube_api_schema::pieces::Item;
 use kube_store::{Packed, Packer, Revision};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
-use kube_api_schema::dated::Dated;
-use kube_api_schema::error::{Error, Result};
-use kube_api_kinds::kinds::Kind;
-use kube_api_schema::object;
-use kube_api_schema::pieces::Item;
 
 use super::selectable::Selectable;
 use crate::encode::Lengths;

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use memchr::memmem::Finder;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::selector::{FieldSelector, LabelSelector};
+use memchr::memmem::Finder;
 
 use super::change::{Change, ChangeKind};
 use super::entry::Entry;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryFutureExt};
+use kube_api_schema::error::{Error, Result};
 use kube_store::{
     KeyValue, RangeContent, RangeRequest, RangeResponse, Revision, WatchRequest, WatchResponse, WatchStream,
 };
 use tokio::time::Instant;
-use kube_api_schema::error::{Error, Result};
 
 use super::change::Change;
 use super::driver::Shared;

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use kube_api_schema::error::{Error, Result};
 use kube_store::Revision;
 use tokio::time::Instant;
-use kube_api_schema::error::{Error, Result};
 
 use super::change::Change;
 

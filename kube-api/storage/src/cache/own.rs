@@ -1,6 +1,5 @@
 //! Waiting for what this server has written itself.
 
-
 use kube_api_schema::error::{Error, Result};
 
 use super::driver::{Cache, READY_WITHIN};

@@ -6,8 +6,8 @@ mod tests;
 use std::collections::VecDeque;
 
 use futures::StreamExt;
-use kube_store::{Revision, WatchRequest};
 use kube_api_schema::error::{Error, Result};
+use kube_store::{Revision, WatchRequest};
 
 use super::change::Change;
 use super::driver::{Cache, READY_WITHIN};
@@ -20,12 +20,7 @@ pub(super) const AT_HAND: usize = 16;
 
 impl Cache {
     /// Begins a watch after a revision, with what the store knows of the changes that are no longer here.
-    pub async fn watch_after(
-        &self,
-        filter: Filter,
-        after: Revision,
-        bookmarks: bool,
-    ) -> Result<Watcher> {
+    pub async fn watch_after(&self, filter: Filter, after: Revision, bookmarks: bool) -> Result<Watcher> {
         let expired = match self.watch(filter.clone(), Start::After(after), bookmarks) {
             Err(expired @ Error::Expired(_)) if self.0.replay_bytes > 0 => expired,
             other => return other,

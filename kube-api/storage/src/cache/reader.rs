@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use kube_api_kinds::kinds::{Kind, SelectableField};
 
-
 /// What a field is called in the row of a cache: versions call the same place by different names.
 pub fn index(field: &SelectableField) -> String {
     format!("{}:{}", field.pointer, field.absent)

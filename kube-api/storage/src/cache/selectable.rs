@@ -1,7 +1,7 @@
 //! What selectors can ask of an object, in two allocations.
 
-use serde_json::Value;
 use kube_api_kinds::kinds::{Kind, SelectableField};
+use serde_json::Value;
 
 use super::pick::pick;
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use kube_store::{KeyValue, Packer, Revision};
-use tokio::time::Instant;
 use kube_api_schema::dated::Dated;
 use kube_api_schema::error::{Error, Result};
+use kube_store::{KeyValue, Packer, Revision};
+use tokio::time::Instant;
 
 use super::ahead::Ahead;
 use super::audience::Audience;

@@ -3,10 +3,10 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use kube_store::{MemoryStore, Store, StoreExt};
-use tokio_util::sync::CancellationToken;
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::selector::{FieldSelector, LabelSelector};
+use kube_store::{MemoryStore, Store, StoreExt};
+use tokio_util::sync::CancellationToken;
 
 use super::change::Change;
 use super::feed::Queue;

@@ -1,9 +1,8 @@
 //! The formats and how one document is written in each.
 
 use bytes::Bytes;
-use serde_json::{Value, json};
 use kube_api_schema::protobuf;
-
+use serde_json::{Value, json};
 
 /// How an answer is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]

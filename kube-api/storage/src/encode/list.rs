@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde_json::{Map, Value};
 use kube_api_schema::pieces::List;
 use kube_api_schema::protobuf;
+use serde_json::{Map, Value};
 
 use super::Format;
 use super::format::CBOR;

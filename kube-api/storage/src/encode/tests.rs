@@ -1,8 +1,8 @@
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use http_body_util::BodyExt;
-use serde_json::{Value, json};
 use kube_api_schema::decode::{MediaType, decode};
+use serde_json::{Value, json};
 
 use super::*;
 use crate::body::Body;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::json;
 use kube_api_schema::field::FieldError;
+use serde_json::json;
 
 use super::config::{Configuration, Key, Keys, Provider, Service};
 use super::rules::{Resource, resource};

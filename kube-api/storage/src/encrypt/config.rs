@@ -1,9 +1,8 @@
 //! The file: an `EncryptionConfiguration`.
 
-use serde::Deserialize;
 use kube_api_schema::decode;
 use kube_api_schema::decode::MediaType;
-
+use serde::Deserialize;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

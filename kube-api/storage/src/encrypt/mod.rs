@@ -30,9 +30,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kube_api_schema::error::{Error, Result};
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
-use kube_api_schema::error::{Error, Result};
 
 use crate::reload::Reloads;
 use rules::Rules;

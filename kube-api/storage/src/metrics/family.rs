@@ -33,12 +33,7 @@ impl<const N: usize, M> Clone for Family<N, M> {
 
 impl<const N: usize, M: EncodeMetric> Family<N, M> {
     /// A name without the `_total` of counters, which the encoder adds.
-    pub fn new(
-        name: &'static str,
-        help: &'static str,
-        labels: [&'static str; N],
-        make: fn() -> M,
-    ) -> Self {
+    pub fn new(name: &'static str, help: &'static str, labels: [&'static str; N], make: fn() -> M) -> Self {
         Self { name, help, labels, make, rows: Arc::default() }
     }
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kube_store::Revision;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::selector::{FieldSelector, LabelSelector};
+use kube_store::Revision;
 
 use super::query::{Query, invalid};
 

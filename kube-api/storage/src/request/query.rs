@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use kube_store::Revision;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
+use kube_store::Revision;
 
 use super::info::unescape;
 

@@ -1,9 +1,9 @@
 //! Options of requests that change something.
 
-use serde_json::Value;
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::schema::FieldValidation;
+use serde_json::Value;
 
 use super::query::{Query, invalid};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kube_store::KeyValue;
 use kube_api_kinds::kinds::Kinds;
+use kube_store::KeyValue;
 
 use crate::encrypt::ENCRYPTED;
 

@@ -4,9 +4,9 @@
 mod findings;
 
 use bytes::Bytes;
-use kube_store::{KeyRange, KeyValue, RangeRequest, Store};
-use kube_api_schema::error::{Error, Result};
 use kube_api_kinds::kinds::Kinds;
+use kube_api_schema::error::{Error, Result};
+use kube_store::{KeyRange, KeyValue, RangeRequest, Store};
 
 use crate::encrypt::{ENCRYPTED, Encryption};
 use findings::{Findings, Layout};

@@ -10,7 +10,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 impl Cache {
-    pub(super) fn take_list(&self, items: Vec<Arc<dyn Object>>, unreadable: &[Arc<Unreadable>], revision: u64) {
+    pub(super) fn take_list(
+        &self,
+        items: Vec<Arc<dyn Object>>,
+        unreadable: &[Arc<Unreadable>],
+        revision: u64,
+    ) {
         let mut state = self.state.write();
         (state.revision, state.deleted) = (revision, HashSet::new());
         let named = unreadable.iter().map(|object| (object.key(), object.clone())).collect();

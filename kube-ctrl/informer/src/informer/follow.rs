@@ -1,10 +1,10 @@
 //! Keeps a cache equal to what a source tells.
 
+use super::cache::{Cache, Progress};
 use super::listing::{Listing, Read};
 use super::state::revision;
-use super::cache::{Cache, Progress};
-use crate::follower::{Follower, Told};
 use crate::Source;
+use crate::follower::{Follower, Told};
 use futures::future::BoxFuture;
 use std::ops::Range;
 use std::sync::Arc;

@@ -5,10 +5,10 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 
+use super::bpf;
 use super::weights::weight;
 use super::{Hierarchies, below, device_program, subfolders};
 use crate::oci::{DeviceKind, DeviceRule, Memory, Resources};
-use super::bpf;
 
 /// A value for one file of a group.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,6 +1,5 @@
 //! The seam's resources in the words of the kernel and of OCI.
 
-
 use kube_node_seam::Resources;
 
 use crate::oci;

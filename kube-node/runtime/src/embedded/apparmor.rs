@@ -8,7 +8,6 @@ use std::process::{Command, Stdio};
 use kube_node_host::kernel;
 use kube_node_seam::{ContainerSecurity, SecurityProfile};
 
-
 /// The name of the default profile.
 const DEFAULT: &str = "kube-default";
 const TEXT: &str = include_str!("apparmor/default.profile");

@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use kube_node_seam::{ContainerState, NamespaceMode};
-use kube_node_host::private::{private_folder, replace};
 use kube_node_host::oci::{AppArmor, Hooks, Seccomp, Spec};
+use kube_node_host::private::{private_folder, replace};
+use kube_node_seam::{ContainerState, NamespaceMode};
 use kube_node_seam::{Error, Result};
 
 use super::record::{ContainerRecord, SandboxRecord};
@@ -14,9 +14,9 @@ use super::runtime::{Inner, Sandbox};
 use super::sandbox::hostname;
 use super::spec::{self, Inputs, Storage};
 use super::{apparmor, identity};
+use crate::cdi;
 use crate::image::{Image, ImageStore};
 use crate::shim::{Overlay, StartContainer};
-use crate::cdi;
 
 impl Inner {
     /// Makes what the supervisor will start: `config.json`, `rootfs/`, and the folders of the container's own changes.

@@ -1,8 +1,7 @@
 //! Capabilities.
 
-use rustix::thread::CapabilitySet;
 use kube_node_seam::Capabilities;
-
+use rustix::thread::CapabilitySet;
 
 /// What a container has unless told otherwise; the same as in containerd and CRI-O.
 const DEFAULT: [&str; 14] = [

@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kube_node_seam::NetworkPlugin;
 use kube_api_clock::Clock;
+use kube_node_seam::NetworkPlugin;
 use kube_node_seam::{Error, Result};
-
 
 /// Settings of [`EmbeddedRuntime`](super::EmbeddedRuntime).
 #[derive(Clone)]

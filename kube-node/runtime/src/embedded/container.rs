@@ -4,9 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kube_node_host::cgroup::resources::limits;
-use kube_node_seam::{ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, Resources, RuntimeEventKind, SandboxConfig, SecurityProfile};
 use kube_node_host::private::private_folder;
 use kube_node_host::usage::content;
+use kube_node_seam::{
+    ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, Resources,
+    RuntimeEventKind, SandboxConfig, SecurityProfile,
+};
 use kube_node_seam::{Error, Result};
 
 use super::record::{ContainerRecord, End, SandboxRecord};

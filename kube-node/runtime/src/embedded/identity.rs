@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use kube_node_seam::ContainerSecurity;
 
-
 /// Who a container's process is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Identity {

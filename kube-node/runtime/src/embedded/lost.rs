@@ -1,7 +1,6 @@
 //! Sandboxes and containers whose records are lost. They may run: what they are is found again by their folders' names, in the cgroups and with the
 //! supervisors, and ended, so that nothing runs beside what the agent makes in its place.
 
-
 use kube_node_seam::SandboxConfig;
 use kube_node_seam::{Error, Result};
 

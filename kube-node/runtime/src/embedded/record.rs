@@ -6,10 +6,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use kube_node_host::private::{private_folder, replace};
+use kube_node_seam::{
+    ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStatus, NetworkStatus,
+    SandboxConfig, SandboxId, SandboxState, SandboxStatus,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use kube_node_seam::{ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStatus, NetworkStatus, SandboxConfig, SandboxId, SandboxState, SandboxStatus};
-use kube_node_host::private::{private_folder, replace};
 
 use crate::image::Image;
 use crate::shim::{Exit, Report};

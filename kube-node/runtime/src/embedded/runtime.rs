@@ -8,14 +8,19 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
+use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::kernel;
+use kube_node_host::private::private_folder;
+use kube_node_seam::{
+    CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState,
+    ContainerStats, ContainerStatus, DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageRef,
+    ImageService, ImageStatus, Isolation, RegistryAuth, Resources, Runtime, RuntimeEvent, RuntimeEventKind,
+    RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+};
+use kube_node_seam::{Error, Result};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{broadcast, watch};
 use tokio_stream::wrappers::BroadcastStream;
-use kube_node_seam::{CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStats, ContainerStatus, DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageRef, ImageService, ImageStatus, Isolation, RegistryAuth, Resources, Runtime, RuntimeEvent, RuntimeEventKind, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus};
-use kube_node_host::cgroup::Hierarchies;
-use kube_node_host::private::private_folder;
-use kube_node_seam::{Error, Result};
-use kube_node_host::kernel;
 
 use super::config::EmbeddedConfig;
 use super::record::{ContainerRecord, End, Layout, SandboxRecord};
@@ -360,15 +365,15 @@ impl Runtime for EmbeddedRuntime {
 
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
         let mut isolation = Isolation::default();
-isolation.seccomp = true;
-isolation.apparmor = self.inner.apparmor;
-isolation.user_namespaces = kernel::has_user_namespaces();
-isolation.strict_groups = true;
-isolation.recursive_read_only = true;
-isolation.image_volumes = true;
-isolation.handlers = true;
-isolation.cgroups = Some(CgroupDriver::Cgroupfs);
-Ok(isolation)
+        isolation.seccomp = true;
+        isolation.apparmor = self.inner.apparmor;
+        isolation.user_namespaces = kernel::has_user_namespaces();
+        isolation.strict_groups = true;
+        isolation.recursive_read_only = true;
+        isolation.image_volumes = true;
+        isolation.handlers = true;
+        isolation.cgroups = Some(CgroupDriver::Cgroupfs);
+        Ok(isolation)
     }
 
     async fn handlers(&self) -> Result<Vec<String>> {

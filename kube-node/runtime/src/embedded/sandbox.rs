@@ -5,11 +5,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use kube_node_host::cgroup::resources::limits;
-use kube_node_seam::{Bandwidth, DnsConfig, IdRange, NamespaceMode, Namespaces, PodNetwork, RuntimeEventKind, SandboxConfig, SandboxId, SysctlScope, sysctl_file};
 use kube_node_host::private::private_folder;
+use kube_node_seam::{
+    Bandwidth, DnsConfig, IdRange, NamespaceMode, Namespaces, PodNetwork, RuntimeEventKind, SandboxConfig,
+    SandboxId, SysctlScope, sysctl_file,
+};
 use kube_node_seam::{Error, Result};
+use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::record::SandboxRecord;
 use super::runtime::{EmbeddedRuntime, Inner, Sandbox};

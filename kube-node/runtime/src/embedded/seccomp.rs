@@ -5,11 +5,10 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
 
-use serde::{Deserialize, Deserializer};
 use kube_node_host::kernel::Version;
-use kube_node_seam::SecurityProfile;
 use kube_node_host::oci::{Action, Arg, Seccomp, Syscall};
-
+use kube_node_seam::SecurityProfile;
+use serde::{Deserialize, Deserializer};
 
 /// What containers get that ask for the runtime's default: all that ordinary programs need, as in other runtimes.
 const DEFAULT: &str = include_str!("seccomp/default.json");

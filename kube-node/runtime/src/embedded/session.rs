@@ -1,10 +1,10 @@
 //! Streams between callers and supervisors.
 
 use futures::FutureExt;
+use kube_node_seam::{Error, Result};
+use kube_node_seam::{ExecOutput, ExecRequest, ExecSession, InputStream, OutputStream, TerminalSize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::{mpsc, oneshot};
-use kube_node_seam::{ExecOutput, ExecRequest, ExecSession, InputStream, OutputStream, TerminalSize};
-use kube_node_seam::{Error, Result};
 
 use crate::shim::{Exit, Frame, ShimStream, ShimWriter, Streams};
 

@@ -9,9 +9,11 @@ mod tests;
 use std::path::{Path, PathBuf};
 
 use kube_node_host::cgroup::resources::limits;
-use kube_node_seam::{ContainerConfig, ContainerSecurity, IdRange, MountPropagation, NamespaceMode};
 use kube_node_host::oci;
-use kube_node_host::oci::{Capabilities, Linux, Namespace, NamespaceKind, Process, Propagation, Root, Seccomp, Spec, User};
+use kube_node_host::oci::{
+    Capabilities, Linux, Namespace, NamespaceKind, Process, Propagation, Root, Seccomp, Spec, User,
+};
+use kube_node_seam::{ContainerConfig, ContainerSecurity, IdRange, MountPropagation, NamespaceMode};
 
 use super::identity::Identity;
 use super::{capability, seccomp};

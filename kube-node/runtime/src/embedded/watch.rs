@@ -1,6 +1,5 @@
 //! What supervisors tell: ends of containers, and their own end.
 
-
 use kube_node_seam::Result;
 use kube_node_seam::{ContainerState, RuntimeEventKind, SandboxId};
 

@@ -6,9 +6,9 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use sha2::{Digest, Sha256};
 use kube_node_seam::image_name::normalize;
 use kube_node_seam::{Error, Result};
+use sha2::{Digest, Sha256};
 
 use super::layer::digest_text;
 use super::record::{Image, ImageConfig};

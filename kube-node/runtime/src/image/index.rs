@@ -8,8 +8,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
 use kube_node_host::files;
+use serde::{Deserialize, Serialize};
 
 use super::record::Image;
 use super::store::ImageStore;

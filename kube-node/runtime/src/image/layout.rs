@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use kube_node_seam::image_name::{digest_name, normalize};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
-use kube_node_seam::image_name::{digest_name, normalize};
 
 use super::document::{Document, MAX_DOCUMENT, decode};
 use super::layer::digest_text;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
+use kube_node_seam::RegistryAuth;
 use kube_node_seam::image_name::digest_name;
 use kube_node_seam::progress::{Meter, Progress};
-use kube_node_seam::RegistryAuth;
 use kube_node_seam::{Error, Result};
 
 use super::document::Document;

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use kube_node_seam::ImageStatus;
-
+use serde::{Deserialize, Serialize};
 
 /// How a container of an image runs unless told otherwise (OCI image configuration, `config`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

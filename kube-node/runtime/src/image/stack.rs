@@ -10,10 +10,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, try_join_all};
-use sha2::{Digest, Sha256};
-use tokio::sync::{Semaphore, watch};
 use kube_node_seam::progress::Progress;
 use kube_node_seam::{Error, Result};
+use sha2::{Digest, Sha256};
+use tokio::sync::{Semaphore, watch};
 
 use super::document::ConfigFile;
 use super::layer::{self, Extracted, digest_text};

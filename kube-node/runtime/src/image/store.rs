@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use kube_node_host::files;
+use kube_node_seam::image_name::{normalize, repository};
+use kube_node_seam::{Error, Result};
+use kube_node_seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
-use kube_node_seam::image_name::{normalize, repository};
-use kube_node_seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
-use kube_node_seam::{Error, Result};
-use kube_node_host::files;
 
 use super::folder::ImportFolder;
 use super::garbage::{KEEP_DOWNLOADS, measure};

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
 
-
 /// Settings of [`RoutedNetwork`](super::RoutedNetwork).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkConfig {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE};
-use kube_node_seam::{PortMapping, Protocol};
 use kube_node_seam::{Error, Result};
+use kube_node_seam::{PortMapping, Protocol};
+use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE};
 
 use super::link::Host;
 use super::nft::{self, Expressions, Hook, Message, Set};

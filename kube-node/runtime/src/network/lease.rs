@@ -10,11 +10,10 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use ipnet::Ipv4Net;
-use serde::{Deserialize, Serialize};
+use kube_node_host::files;
 use kube_node_seam::PortMapping;
 use kube_node_seam::{Error, Result};
-use kube_node_host::files;
-
+use serde::{Deserialize, Serialize};
 
 /// A lease's content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

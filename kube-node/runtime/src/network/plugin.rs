@@ -8,11 +8,11 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use ipnet::{IpNet, Ipv4Net};
+use kube_node_seam::{Error, Result};
+use kube_node_seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, Protocol};
 use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
 use tokio_util::task::AbortOnDropHandle;
-use kube_node_seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, Protocol};
-use kube_node_seam::{Error, Result};
 
 use super::config::NetworkConfig;
 use super::filter::{self, Content};

@@ -5,9 +5,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use ipnet::Ipv4Net;
-use serde::{Deserialize, Serialize};
-use kube_node_seam::{Error, Result};
 use kube_node_host::files;
+use kube_node_seam::{Error, Result};
+use serde::{Deserialize, Serialize};
 
 use super::link::Host;
 

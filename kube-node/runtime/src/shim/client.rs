@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 
+use kube_node_host::private::{private_file, replace};
+use kube_node_seam::{Error, Result};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{ChildStdout, Command};
 use tokio::sync::Mutex;
-use kube_node_host::private::{private_file, replace};
-use kube_node_seam::{Error, Result};
 
 use super::entry::{FAILED, PROGRAM_NAME, READY, SOCKET, short_path};
 use super::protocol::{Frame, HEADER, Kind, Reply, Report, Request, ShimConfig, encode, parse_header};

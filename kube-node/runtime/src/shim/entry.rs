@@ -8,12 +8,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
+use kube_node_host::cgroup::Hierarchies;
+use kube_node_seam::sysctl_file;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::mount::mount_bind;
 use rustix::process::{getpid, set_child_subreaper, setsid};
 use rustix::system::sethostname;
-use kube_node_host::cgroup::Hierarchies;
-use kube_node_seam::sysctl_file;
 
 use super::pause;
 use super::protocol::ShimConfig;

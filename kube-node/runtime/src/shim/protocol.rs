@@ -8,10 +8,9 @@
 use std::path::PathBuf;
 
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
 use kube_node_host::oci::Resources;
 use kube_node_seam::IdRange;
-
+use serde::{Deserialize, Serialize};
 
 /// The largest payload of a frame in bytes; a larger one closes the connection.
 pub(crate) const MAX_FRAME: usize = 4 << 20;

@@ -19,7 +19,6 @@ use convention::{CONVENTIONS, Convention};
 use instruction::{KILL_PROCESS, jump_if_equal, load, outcome, skip};
 use verdict::{Rules, is_permissive};
 
-
 pub(super) use instruction::Instruction;
 
 /// The most instructions that the kernel takes.

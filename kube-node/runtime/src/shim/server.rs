@@ -9,11 +9,11 @@ use std::io;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 
+use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::private::replace;
 use rustix::event::PollFlags;
 use rustix::process::getpid;
 use rustix::termios::{Winsize, tcsetwinsize};
-use kube_node_host::cgroup::Hierarchies;
-use kube_node_host::private::replace;
 
 use super::conn::{Conn, Role};
 use super::log::Stream;

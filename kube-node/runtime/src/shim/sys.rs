@@ -151,4 +151,3 @@ pub(super) fn unshare(namespaces: Namespaces) -> io::Result<()> {
     // SAFETY: the one flag that takes file descriptors away from other threads has just been refused.
     Ok(unsafe { rustix::thread::unshare_unsafe(namespaces) }?)
 }
-

@@ -8,12 +8,12 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
+use kube_node_seam::IdRange;
 use rustix::process::{Gid, Pid, Signal, Uid, WaitOptions, kill_process, waitpid};
 use rustix::thread::{
     LinkNameSpaceType, capabilities, move_into_link_name_space, set_capabilities, set_thread_res_gid,
     set_thread_res_uid,
 };
-use kube_node_seam::IdRange;
 
 use super::entry::set_sysctl;
 use super::sys::{self, Namespaces};

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 
-use crate::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, SandboxId};
 use crate::{Error, Result};
+use crate::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, SandboxId};
 
 /// A pod network that hands out addresses and touches nothing, so that it works without root and with namespaces that do not exist.
 #[derive(Debug, Default)]

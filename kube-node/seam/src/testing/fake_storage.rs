@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
-use crate::{PublishVolume, StageVolume, StoragePlugin, VolumeRef, VolumeStats};
 use crate::{Error, Result};
+use crate::{PublishVolume, StageVolume, StoragePlugin, VolumeRef, VolumeStats};
 
 /// What a volume of the fake driver can hold, in bytes.
 const CAPACITY: u64 = 1 << 30;

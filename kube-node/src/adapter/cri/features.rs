@@ -41,17 +41,18 @@ impl Features {
         let handler = self.status.runtime_handlers.iter().find(|known| known.name == handler);
         let features = handler.and_then(|handler| handler.features).unwrap_or_default();
         let mut isolation = Isolation::default();
-isolation.seccomp = true;
-isolation.apparmor = true;
-isolation.selinux = true;
-isolation.handlers = true;
-isolation.user_namespaces = features.user_namespaces;
-isolation.recursive_read_only = features.recursive_read_only_mounts;
-isolation.strict_groups = self.status.features.is_some_and(|features| features.supplemental_groups_policy);
-isolation.image_volumes = self.image_volumes().0;
-isolation.cgroups = None;
-isolation.shared = true;
-isolation
+        isolation.seccomp = true;
+        isolation.apparmor = true;
+        isolation.selinux = true;
+        isolation.handlers = true;
+        isolation.user_namespaces = features.user_namespaces;
+        isolation.recursive_read_only = features.recursive_read_only_mounts;
+        isolation.strict_groups =
+            self.status.features.is_some_and(|features| features.supplemental_groups_policy);
+        isolation.image_volumes = self.image_volumes().0;
+        isolation.cgroups = None;
+        isolation.shared = true;
+        isolation
     }
 
     /// Refuses a mount that the runtime would make otherwise than it is meant.
@@ -113,7 +114,11 @@ mod tests {
             [[false; 4], [true; 4], [false, false, true, true]]
         );
         let image = |sub_path: &str| Mount {
-            image: Some({ let mut image = ImageMount::default(); image.sub_path = sub_path.into(); image }),
+            image: Some({
+                let mut image = ImageMount::default();
+                image.sub_path = sub_path.into();
+                image
+            }),
             ..Mount::default()
         };
         let mounts = [

@@ -205,8 +205,8 @@ impl Runtime for CriRuntime {
     async fn isolation(&self, handler: &str) -> Result<Isolation> {
         let cgroups = Some(self.cgroup_driver().await?);
         let mut isolation = self.features().await?.isolation(handler);
-isolation.cgroups = cgroups;
-Ok(isolation)
+        isolation.cgroups = cgroups;
+        Ok(isolation)
     }
 
     async fn handlers(&self) -> Result<Vec<String>> {

@@ -1,6 +1,5 @@
 //! Volumes of drivers over the life of pods and agents.
 
-
 use kube_node_seam::testing::FakeStorage;
 
 use super::*;

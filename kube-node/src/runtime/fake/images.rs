@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use kube_node_seam::image_name::normalize;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use kube_node_seam::image_name::normalize;
 
 use super::state::State;
-use crate::{Error, Result};
 use crate::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
+use crate::{Error, Result};
 
 pub(super) struct FakeImages {
     pub(super) state: Arc<Mutex<State>>,

@@ -370,15 +370,15 @@ impl Runtime for FakeRuntime {
     /// All of it: what runs nothing keeps every promise about what runs.
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
         let mut isolation = Isolation::default();
-isolation.seccomp = true;
-isolation.apparmor = true;
-isolation.handlers = true;
-isolation.user_namespaces = true;
-isolation.strict_groups = true;
-isolation.selinux = true;
-isolation.recursive_read_only = true;
-isolation.image_volumes = true;
-Ok(isolation)
+        isolation.seccomp = true;
+        isolation.apparmor = true;
+        isolation.handlers = true;
+        isolation.user_namespaces = true;
+        isolation.strict_groups = true;
+        isolation.selinux = true;
+        isolation.recursive_read_only = true;
+        isolation.image_volumes = true;
+        Ok(isolation)
     }
 
     fn knows_cdi(&self) -> bool {

@@ -128,10 +128,11 @@ impl State {
         }
         let pod_uid = box_status.pod.uid.clone();
         let id = ContainerId(self.id());
-        let log_path = match config.log_path.as_os_str().is_empty() || sandbox_config.log_dir.as_os_str().is_empty() {
-            true => Default::default(),
-            false => sandbox_config.log_dir.join(&config.log_path),
-        };
+        let log_path =
+            match config.log_path.as_os_str().is_empty() || sandbox_config.log_dir.as_os_str().is_empty() {
+                true => Default::default(),
+                false => sandbox_config.log_dir.join(&config.log_path),
+            };
         let status = ContainerStatus {
             id: id.clone(),
             sandbox: sandbox.clone(),
@@ -224,10 +225,10 @@ impl State {
         let (cpu, memory) =
             running.fold((0, 0), |(cpu, memory), c| (cpu + c.cpu_nanos(now), memory + c.load.memory));
         let mut stats = NodeStats::default();
-stats.at = now;
-stats.cpu_nanos = Load::IDLE.cpu_nanos(self.since, now) + self.spent + cpu;
-stats.memory_working_set = Load::IDLE.memory + memory;
-stats
+        stats.at = now;
+        stats.cpu_nanos = Load::IDLE.cpu_nanos(self.since, now) + self.spent + cpu;
+        stats.memory_working_set = Load::IDLE.memory + memory;
+        stats
     }
 
     pub(super) fn script_of(&self, id: &ContainerId) -> Script {

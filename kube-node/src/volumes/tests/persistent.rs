@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use async_trait::async_trait;
-use tokio::sync::Semaphore;
 use kube_node_seam::testing::FakeStorage;
+use tokio::sync::Semaphore;
 
 use super::*;
 use crate::seam::{PublishVolume, StageVolume, VolumeRef, VolumeStats};

@@ -12,8 +12,8 @@ use base64::{
 };
 use glob::Pattern;
 use k8s_openapi::api::core::v1::Secret;
-use serde_json::{Map, Value};
 use kube_node_seam::image_name::normalize;
+use serde_json::{Map, Value};
 
 use crate::seam::RegistryAuth;
 

@@ -1,10 +1,9 @@
 //! Groups that belong to the Kubernetes community want an approval.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
-
+use serde_json::Value;
 
 const ANNOTATION: &str = "api-approved.kubernetes.io";
 const ENHANCEMENT: &str = "see https://github.com/kubernetes/enhancements/pull/1111";

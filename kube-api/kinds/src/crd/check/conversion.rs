@@ -1,10 +1,10 @@
 //! How versions are converted.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::dns1035_label;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::one_of;
 use crate::crd::definition::items;

@@ -1,7 +1,7 @@
 //! Defaults must be values that the schema allows.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::schema::{children, has};
 use crate::crd::node::Node;

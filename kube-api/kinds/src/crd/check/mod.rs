@@ -12,11 +12,11 @@ mod version;
 #[cfg(test)]
 mod tests;
 
-use serde_json::{Value, json};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, text};
 use kube_api_schema::pointer::Reach;
 use kube_api_schema::schema::{Definition, builtin};
+use serde_json::{Value, json};
 
 use super::definition::{is_in_condition, is_true, items, versions};
 

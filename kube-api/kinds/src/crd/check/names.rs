@@ -1,9 +1,9 @@
 //! The names of a definition.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::{dns1035_label, dns1123_subdomain};
 use kube_api_schema::object::{meta, text};
+use serde_json::Value;
 
 use crate::crd::definition::items;
 use crate::crd::names::mixed_case;

@@ -1,8 +1,8 @@
 //! The schema of a version: words that are not supported, and words that make no sense together.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
+use serde_json::Value;
 
 use super::{defaults, structural};
 use crate::crd::definition::{is_true, items};

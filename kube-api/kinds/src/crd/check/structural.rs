@@ -1,8 +1,8 @@
 //! Whether a schema is structural: every value has a type, and what combines alternatives says nothing about where values are.
 
-use serde_json::{Value, json};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
+use serde_json::{Value, json};
 
 use super::schema::has;
 use crate::crd::definition::{is_true, items};

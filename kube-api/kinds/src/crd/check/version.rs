@@ -1,10 +1,10 @@
 //! The versions of a definition, and what they have in common.
 
-use serde_json::{Value, json};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::dns1035_label;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use serde_json::{Value, json};
 
 use super::schema;
 use crate::crd::columns::{FORMATS, TYPES};

@@ -5,9 +5,8 @@ use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use regex::Regex;
 use kube_api_schema::names;
-
+use regex::Regex;
 
 /// Formats that a regular expression describes.
 const PATTERNS: &[(&str, &str)] = &[

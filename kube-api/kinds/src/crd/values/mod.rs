@@ -9,9 +9,9 @@ mod scalar;
 #[cfg(test)]
 mod tests;
 
-use serde_json::Value;
 use kube_api_schema::budget::errors::{charged, exempt, size};
 use kube_api_schema::field::{FieldError, FieldErrorKind};
+use serde_json::Value;
 
 use super::node::{Additional, Limits, Node};
 

@@ -18,7 +18,8 @@ pub(super) fn check(place: Place<'_>, limits: &Limits, number: &Number) -> Vec<C
     if let Some(factor) = limits.multiple_of.map(bound) {
         if factor <= 0.0 {
             let text = format!("factor MultipleOf declared for {} must be positive: {factor}", place.path);
-            let error = kube_api_schema::field::FieldError::invalid(place.whole(place.path), factor, text.as_str());
+            let error =
+                kube_api_schema::field::FieldError::invalid(place.whole(place.path), factor, text.as_str());
             found.push(Complaint { error, text });
         } else if (value / factor).fract() != 0.0 {
             found.push(place.invalid(number.clone(), &format!("should be a multiple of {factor}")));

@@ -1,7 +1,7 @@
 //! Types, texts and formats.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::{Complaint, Place, formats};
 use crate::crd::node::{Limits, Node};

@@ -1,8 +1,8 @@
 //! The two versions of autoscalers. The first has fields for the processor's utilization only, and carries the rest in
 //! annotations, so that a client of it that reads and writes an object loses nothing.
 
-use serde_json::{Value, json};
 use kube_api_schema::object::{field_mut, map_mut};
+use serde_json::{Value, json};
 
 use crate::kinds::rows::definition;
 

@@ -1,7 +1,7 @@
 //! Jobs and cron jobs.
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{Rules, fill, object_at, pod, text, warnings};
 

@@ -2,8 +2,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value, json};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Map, Value, json};
 
 use super::{Rules, fill, list, object_at, text, warnings};
 

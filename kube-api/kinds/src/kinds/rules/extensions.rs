@@ -1,7 +1,7 @@
 //! Kinds that extend the server itself, or say how it serves.
 
-use serde_json::{Value, json};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Value, json};
 
 use super::{Rules, object_at};
 use crate::kinds::validate::allocation::forget_released;

@@ -1,8 +1,7 @@
 //! Reading and writing fields of objects.
 
-use serde_json::{Value, json};
 use kube_api_schema::pointer::Reach;
-
+use serde_json::{Value, json};
 
 /// The object at a JSON pointer, made (with everything above it) when it is not there.
 pub(super) fn object_at<'v>(

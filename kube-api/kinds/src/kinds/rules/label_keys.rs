@@ -1,8 +1,8 @@
 //! Keys of labels that a pod's terms match by: a new pod's own values of them become demands of the terms' selectors, so
 //! that everybody who counts pods reads selectors only.
 
-use serde_json::{Value, json};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Value, json};
 
 use super::pod::items;
 

@@ -1,7 +1,7 @@
 //! How objects of the built-in kinds come and go.
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::text;
 use crate::kinds::Lifecycle;

@@ -20,9 +20,9 @@ mod workload;
 use std::fmt;
 use std::sync::Arc;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::schema::SchemaRef;
+use serde_json::Value;
 
 use super::validate::tables::Table;
 use super::{Lifecycle, Strategy, convert};

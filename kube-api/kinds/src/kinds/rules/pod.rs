@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use super::defaults::Defaults;
 use super::reference::is_latest;
 use super::{Rules, app_armor, label_keys, list, tidy, warnings};
-use kube_api_values::totals::{is_shared, of_containers};
 use kube_api_schema::pointer::Reach;
 use kube_api_values::quantity::Quantity;
+use kube_api_values::totals::{is_shared, of_containers};
 
 static SPEC: LazyLock<Defaults> = LazyLock::new(|| Defaults::of("PodSpec"));
 

@@ -3,9 +3,9 @@
 //! An update brings today's defaults. In a description of pods each of them would be a change, and a change means other pods,
 //! though nobody asked for any. So a description that differs from the stored one by nothing but defaults stays as it is.
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
 use kube_api_schema::schema::FieldValidation;
+use serde_json::Value;
 
 use super::{Rules, Strategy};
 

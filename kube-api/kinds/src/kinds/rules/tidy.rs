@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 
-
 /// The way to objects, through lists where there are some, and what is done to each.
 pub(super) type Line = (&'static [&'static str], Edit);
 

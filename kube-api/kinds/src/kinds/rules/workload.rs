@@ -1,7 +1,7 @@
 //! Kinds that hold a pod template and keep replicas of it.
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{Rules, pod, warnings};
 

@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{Format, Required, Supported, Update, With};
 use super::{Checks, Errors, Line, Path, formats, items, label_selector, names, text};

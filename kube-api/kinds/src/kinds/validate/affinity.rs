@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{AtLeast, Known, Required, Supported, Text, With};
 use super::{Check, Checks, Errors, Path, Reach, each, items, label_selector, names, number, text};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Map, Value, json};
 use kube_api_schema::field::FieldError;
+use serde_json::{Map, Value, json};
 
 use super::{Errors, Path, Reach, SPEC, each, formats, has, items, text};
 

@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
+use serde_json::Value;
 
 use super::check::Check::{
     AtLeast, AtMost, Forbidden, Format, Known, Like, Must, Named, NotNegative, Required, Supported, When,

@@ -36,8 +36,8 @@ const PLACE: &[Line] = &[
 mod tests {
     use serde_json::{Value, json};
 
-    use kube_api_schema::field::FieldError;
     use crate::kinds::validate::tables::Table;
+    use kube_api_schema::field::FieldError;
 
     fn status_update(new: &Value, old: &Value) -> Vec<FieldError> {
         Table::builtin("", "Service").status(new, old)

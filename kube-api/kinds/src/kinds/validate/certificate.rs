@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kube_api_schema::field::FieldError;
 use serde_json::Value;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::FromDer;
-use kube_api_schema::field::FieldError;
 
 use super::check::Check::{AtLeast, Known, Required, Unique, With};
 use super::formats::Format;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use serde_json::{Map, Value, json};
 use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
+use serde_json::{Map, Value, json};
 
 use super::check::Check::{Called, Format, Frozen, Immutable, Known, Like, Required, Update, When, With};
 use super::{Check, Checks, Errors, Line, Path, Reach, has, items, label_selector, names, selector, text};

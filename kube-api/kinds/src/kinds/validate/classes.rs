@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
 use kube_api_schema::field::FieldError;
+use serde_json::{Value, json};
 
 use super::check::Check::{Called, Frozen, Immutable, OneOf, Text, With};
 use super::requirements::{Owner, requirements};

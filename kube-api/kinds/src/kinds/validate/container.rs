@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
 use kube_api_schema::field::FieldError;
+use serde_json::{Value, json};
 
 use super::mounts::{devices, mounts};
 use super::requirements::{Owner, requirements};

@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use kube_api_cel::{Environment, Type};
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{
     AtLeast, Format, Immutable, Invalid, Known, Like, MaxItems, Named, OneOf, Required, Supported, Text,

@@ -1,7 +1,7 @@
 //! The devices that drivers offer.
 
-use serde_json::{Map, Value};
 use kube_api_schema::field::FieldError;
+use serde_json::{Map, Value};
 
 use super::check::Check::{
     AtLeast, Format, Immutable, Like, MaxBytes, MaxItems, Must, Named, OneOf, Required, Text, Unique, When,

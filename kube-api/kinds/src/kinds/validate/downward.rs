@@ -1,8 +1,8 @@
 //! What the downward API tells containers about their pod.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
+use serde_json::Value;
 
 use super::{Errors, Path, names, text};
 

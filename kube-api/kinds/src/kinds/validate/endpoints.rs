@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{
     Format, Immutable, Like, MaxItems, Named, OneOf, Required, Text, Unique, When, With, Within,

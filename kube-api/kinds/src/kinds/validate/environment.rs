@@ -1,7 +1,7 @@
 //! Environments of containers.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::downward::{FIELDS, field_reference, resource_reference};
 use super::formats::{self, Format};

@@ -1,9 +1,9 @@
 //! The complaints about one object.
 
-use serde::Serialize;
-use serde_json::{Value, json};
 use kube_api_schema::budget::errors::is_spent;
 use kube_api_schema::field::FieldError;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::{Path, formats, names, number, text};
 

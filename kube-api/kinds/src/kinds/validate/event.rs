@@ -1,7 +1,7 @@
 //! Events, in both of their forms. Complaints use the names of the older one.
 
-use serde_json::{Map, Value};
 use kube_api_schema::field::FieldError;
+use serde_json::{Map, Value};
 
 use super::check::Check::{Called, Immutable, Like, Required, Text, When, With};
 use super::{Errors, Line, Path, has, is_new, names, text};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
 use kube_api_schema::field::{FieldError, FieldErrorKind};
+use serde_json::{Value, json};
 
 use super::{Errors, Path, Reach, each, indexes, items, names, number, text};
 

@@ -1,7 +1,7 @@
 //! Which requests are served in which order: flow schemas and levels of priority.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{Format, Required, With};
 use super::{Errors, Line, Path, Reach, SPEC, each, is_true, items, names, number, text};

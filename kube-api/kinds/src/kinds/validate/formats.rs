@@ -6,7 +6,6 @@ use ipnet::IpNet;
 use kube_api_schema::names;
 use kube_api_schema::names::pattern_complaint;
 
-
 /// What is wrong with a text.
 pub(in crate::kinds) type Format = fn(&str) -> Vec<String>;
 

@@ -1,7 +1,7 @@
 //! Pods behind scheduling gates: whoever opens the gates may narrow down the nodes before.
 
-use serde_json::{Map, Value, json};
 use kube_api_schema::field::FieldError;
+use serde_json::{Map, Value, json};
 
 use super::pod_update::put;
 use super::{Errors, Reach, items};

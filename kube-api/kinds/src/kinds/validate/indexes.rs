@@ -1,7 +1,7 @@
 //! Jobs whose pods are numbered.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::{Errors, Path, number, text};
 

@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use serde_json::{Value, json};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::selector::LabelSelector;
+use serde_json::{Value, json};
 
 use super::check::Check::{Immutable, Known, MaxBytes, NotNegative, Update, When, With};
 use super::network::domain_prefixed;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{
     AtMost, Grows, Invalid, Must, NotAbove, NotNegative, Required, Update, When, With,

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::{Errors, Path, Reach, each, names, text};
 

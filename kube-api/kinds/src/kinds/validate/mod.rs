@@ -68,9 +68,9 @@ mod workload;
 #[cfg(test)]
 mod tests;
 
-use serde_json::Value;
 use kube_api_schema::names;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use check::{Check, Line};
 use checks::Checks;

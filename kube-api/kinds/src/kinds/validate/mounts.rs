@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::container::Pod;
 use super::{Errors, Path, Reach, each, formats, is_true, items, text};

@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{Format, Immutable, MaxBytes, Named, Required, Supported, Text, With};
 use super::{Checks, Errors, Line, Path, Reach, formats, is_new, items, names, number, text};

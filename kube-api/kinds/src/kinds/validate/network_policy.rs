@@ -1,8 +1,8 @@
 //! Network policies.
 
 use ipnet::IpNet;
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{Must, Supported, With};
 use super::{Errors, Line, Path, each, formats, label_selector, number, text};

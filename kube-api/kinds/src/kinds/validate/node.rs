@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{Called, Frozen, Like, Must, OneOf, Text, Update, With};
 use super::{Errors, Line, Path, SPEC, each, formats, has, names, quota, text};

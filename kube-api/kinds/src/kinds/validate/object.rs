@@ -2,8 +2,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value};
 use kube_api_schema::field::FieldError;
+use serde_json::{Map, Value};
 
 use super::check::Check::{AtLeast, Immutable, NotNegative, Object, Required, Update, When, With};
 use super::{Errors, Line, Path, Reach, formats, is_true, names, text};

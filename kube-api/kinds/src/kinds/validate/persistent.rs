@@ -1,8 +1,8 @@
 //! Persistent volumes.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
+use serde_json::Value;
 
 use super::check::Check::{
     Called, Forbidden, Format, Frozen, Immutable, Known, Like, Required, Update, When, With,

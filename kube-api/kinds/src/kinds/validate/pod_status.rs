@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{AtLeast, Called, Format, Frozen, Like, Text, Unique, Update, When, With};
 use super::{Check, Errors, Line, Path, annotations, each, formats, has, items, names, security, text};

@@ -1,7 +1,7 @@
 //! Probes and hooks of containers.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::{Errors, Path, Reach, each, formats, number, text};
 

@@ -7,8 +7,8 @@
 
 use std::collections::HashMap;
 
-use serde_json::Value;
 use kube_api_schema::field::{FieldError, FieldErrorKind};
+use serde_json::Value;
 
 use crate::kinds::Kind;
 

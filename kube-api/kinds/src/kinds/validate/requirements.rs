@@ -6,9 +6,9 @@ use serde_json::{Map, Value};
 
 use super::resources::{CONTAINER, container_resource_name, is_native, is_whole, resource_name};
 use super::{Errors, Path, Reach, each, names, text};
-use kube_api_values::totals::of_containers;
 use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
+use kube_api_values::totals::of_containers;
 
 /// Whose requirements they are.
 pub(super) enum Owner<'a> {

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
+use serde_json::Value;
 
 use super::{Errors, Path, Reach, SPEC, each, names, text};
 

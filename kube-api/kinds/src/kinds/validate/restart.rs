@@ -1,7 +1,7 @@
 //! When a container starts again, if it has rules of its own for that.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::{Errors, Path, Reach, each, has, items, text};
 

@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use jiff::tz::TimeZoneDatabase;
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{Format, Invalid, Named, NotNegative, OneOf, With};
 use super::{Errors, Line, Path, formats, is_true, job};

@@ -1,8 +1,8 @@
 //! Selectors of labels.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::selector::LabelSelector;
+use serde_json::Value;
 
 use super::{Errors, Path, SPEC, each, names, text};
 use crate::kinds::metadata;

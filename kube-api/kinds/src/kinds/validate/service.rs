@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{Object, Update};
 use super::endpoints::special_address;
 use super::{Errors, Line, PROTOCOLS, Path, Reach, SPEC, each, formats, has, items, names, number, text};
-use crate::kinds::needs;
 use crate::kinds::metadata;
+use crate::kinds::needs;
 
 const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
 const HEALTH_CHECK: &str = "healthCheckNodePort";

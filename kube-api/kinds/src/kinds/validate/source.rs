@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{
     Called, Forbidden, Format, Invalid, Known, Like, Named, Required, Text, When, With, Within,

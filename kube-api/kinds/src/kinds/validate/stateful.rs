@@ -1,7 +1,7 @@
 //! Stateful sets.
 
-use serde_json::{Value, json};
 use kube_api_schema::field::FieldError;
+use serde_json::{Value, json};
 
 use super::check::Check::{Format, Must, NotNegative, Supported, Update, When, With};
 use super::workload::{STRATEGY, always_running, amount, int_or_percent, not_above_all};

@@ -1,7 +1,7 @@
 //! What controllers say about objects.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{
     AtLeast, Grows, Like, MaxBytes, Named, NotAbove, NotNegative, Required, Supported, Text, Unique, With,

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{
     AtLeast, Called, Forbidden, Frozen, Immutable, Known, Like, MaxBytes, Named, NotNegative, OneOf,

@@ -1,7 +1,7 @@
 //! Which kind has which checks.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{Object, Text, Update, With};
 use super::{

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{AtLeast, AtMost};
 use super::downward::{FILE_FIELDS, field_reference, resource_reference};

@@ -1,7 +1,7 @@
 //! Which system a pod's node runs, and what only Windows knows.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::{Errors, Path, Reach, each, is_true, names, text};
 

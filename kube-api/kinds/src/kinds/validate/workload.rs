@@ -1,7 +1,7 @@
 //! Kinds that keep replicas of a pod template.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use super::check::Check::{Immutable, Object};
 use super::{Errors, Line, Path, Reach, SPEC, formats, pod, selector_of_template, text};

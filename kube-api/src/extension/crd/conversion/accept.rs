@@ -1,11 +1,10 @@
 //! Whether what came back for an object is that object in another version.
 
-use serde_json::{Map, Value};
 use kube_api_kinds::apply::go_type;
-use kube_api_schema::field::FieldError;
 use kube_api_kinds::kinds::metadata::{annotations, labels};
+use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{meta, text};
-
+use serde_json::{Map, Value};
 
 /// What is wrong with an object that came back.
 #[derive(Debug, PartialEq, Eq)]

@@ -14,16 +14,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::Value;
-use kube_api_kinds::crd::node::Node;
+use kube_api_kinds::convert::Converter;
 use kube_api_kinds::crd::definition::items;
+use kube_api_kinds::crd::node::Node;
 use kube_api_kinds::crd::rows::Schemas;
 use kube_api_kinds::crd::shape;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::convert::Converter;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use crate::net::outbound::{Client, Target};
 

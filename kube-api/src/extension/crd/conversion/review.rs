@@ -1,9 +1,8 @@
 //! `ConversionReview`s: what a webhook is asked, and what it may answer.
 
 use http::StatusCode;
-use serde_json::{Value, json};
 use kube_api_schema::object::{clear_meta, text};
-
+use serde_json::{Value, json};
 
 const GROUP: &str = "apiextensions.k8s.io";
 

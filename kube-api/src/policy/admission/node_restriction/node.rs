@@ -1,9 +1,9 @@
 //! What a node may change about itself.
 
-use serde_json::Value;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::Write;
 use crate::policy::admission::Operation;

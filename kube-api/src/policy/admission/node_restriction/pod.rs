@@ -1,9 +1,9 @@
 //! What a node may do with pods: show its static ones, and say how its own are.
 
-use serde_json::Value;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::Write;
 use crate::policy::admission::Operation;

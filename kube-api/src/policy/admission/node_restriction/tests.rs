@@ -1,6 +1,6 @@
-use serde_json::json;
-use kube_api_storage::user::User;
 use kube_api_kinds::kinds::Kinds;
+use kube_api_storage::user::User;
+use serde_json::json;
 
 use super::*;
 use crate::policy::auth::SystemAuthorizer;

@@ -1,9 +1,9 @@
 //! Which tokens a node gets: for the accounts of its pods, bound to those pods, and for audiences that they name.
 
-use serde_json::Value;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::Write;
 use crate::policy::auth::{Authorizer, Question};

@@ -1,7 +1,7 @@
 //! What no ordinary pod does: known ways to the node.
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::Violation;
 use super::containers::{Pod, context, distinct, plural, quoted, several, uses};

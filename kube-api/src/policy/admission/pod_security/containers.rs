@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
-
+use serde_json::Value;
 
 /// A pod, or the description of one.
 #[derive(Debug)]

@@ -14,12 +14,12 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{meta, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{Admission, Operation, Review, namespace};
 use containers::Pod;

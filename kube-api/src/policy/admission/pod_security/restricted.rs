@@ -1,7 +1,7 @@
 //! What a pod does that gives up all it does not need.
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::Violation;
 use super::baseline::{added, is_unconfined, unconfined, volumes};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::containers::Pod;
 use super::{Violation, baseline, restricted};

@@ -1,5 +1,5 @@
-use serde_json::json;
 use kube_api_kinds::kinds::Kinds;
+use serde_json::json;
 
 use super::*;
 

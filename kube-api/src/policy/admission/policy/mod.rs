@@ -12,17 +12,17 @@ mod validation;
 use std::sync::Arc;
 
 use kube_api_cel::Environment;
-use serde_json::Value;
-use tokio::time::Instant;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{meta, text};
+use serde_json::Value;
+use tokio::time::Instant;
 
 use super::Counts;
 use super::expression::{Conditions, Data, environment};
 use super::matching::{Matched, Matching, Write};
 use super::webhook::GROUP;
-use crate::policy::auth::Authorizer;
 use crate::catalog::view::{KindName, Objects, View};
+use crate::policy::auth::Authorizer;
 
 use mutation::Mutations;
 use params::{ParamKind, ParamRef};

@@ -1,11 +1,11 @@
 //! MutatingAdmissionPolicy.
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
+use serde_json::{Value, json};
 
 use super::super::expression::{BUDGET, Data, evaluated};
 use super::super::matching::{Matched, Write};
@@ -17,7 +17,9 @@ use super::{Binding, Policies, Policy};
 const STEP: &str = "MutatingAdmissionPolicy";
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct MutatingPolicies(pub(in crate::policy::admission) Policies<Mutations>);
+pub(in crate::policy::admission) struct MutatingPolicies(
+    pub(in crate::policy::admission) Policies<Mutations>,
+);
 
 #[async_trait]
 impl Admission for MutatingPolicies {

@@ -1,10 +1,10 @@
 //! What a mutating policy makes of an object: a function of its data.
 
 use kube_api_cel::{Environment, Value as Cel};
-use serde_json::Value;
 use kube_api_schema::object::text;
 use kube_api_schema::patch::{PatchError, json_patch};
 use kube_api_schema::schema::SchemaRef;
+use serde_json::Value;
 
 use super::super::expression::{Compiled, Evaluation, Stop, compile};
 

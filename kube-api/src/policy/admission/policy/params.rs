@@ -1,10 +1,10 @@
 //! Parameters: objects that a binding hands to a policy.
 
-use serde_json::Value;
 use kube_api_kinds::convert;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
 use kube_api_schema::selector::LabelSelector;
+use serde_json::Value;
 
 use super::super::matching::Write;
 

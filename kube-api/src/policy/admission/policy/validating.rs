@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
-use tokio::time::Instant;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
+use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::super::expression::{BUDGET, Data, evaluated};
 use super::super::matching::Write;
@@ -18,7 +18,9 @@ use super::validation::{Objection, Validations};
 use super::{Binding, Policies, Policy};
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct ValidatingPolicies(pub(in crate::policy::admission) Policies<Validations>);
+pub(in crate::policy::admission) struct ValidatingPolicies(
+    pub(in crate::policy::admission) Policies<Validations>,
+);
 
 #[async_trait]
 impl Admission for ValidatingPolicies {

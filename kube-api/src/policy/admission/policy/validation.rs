@@ -1,8 +1,8 @@
 //! What a validating policy says about data: a function of both.
 
 use kube_api_cel::{Environment, Type, Value as Cel};
-use serde_json::Value;
 use kube_api_schema::object::text;
+use serde_json::Value;
 
 use super::super::expression::{Compiled, Evaluation, Stop, compile};
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use serde_json::{Map, Value};
 use kube_api_schema::object::{field_mut, meta, text};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Map, Value};
 
 use super::super::totals::{Amounts, amounts};
 use super::scope::{covers, is_same};

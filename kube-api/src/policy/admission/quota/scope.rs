@@ -1,7 +1,7 @@
 //! Which objects a quota is about.
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::usage::Name;
 

@@ -1,9 +1,9 @@
 //! What an object uses of what a quota limits.
 
 use jiff::Timestamp;
+use kube_api_schema::object::text;
 use kube_api_values::quota;
 use serde_json::Value;
-use kube_api_schema::object::text;
 
 use super::super::totals::Amounts;
 use crate::quantity::Quantity;

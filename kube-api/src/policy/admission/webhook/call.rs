@@ -1,10 +1,10 @@
 //! Asking one webhook.
 
 use http::StatusCode;
-use serde_json::Value;
-use tokio::time::Instant;
 use kube_api_kinds::notes;
 use kube_api_schema::error::Error;
+use serde_json::Value;
+use tokio::time::Instant;
 
 use super::super::expression::request;
 use super::super::matching::{Matched, Write};

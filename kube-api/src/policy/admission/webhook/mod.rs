@@ -14,17 +14,17 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use kube_api_cel::Environment;
-use serde_json::Value;
-use tokio::time::Instant;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{meta, text};
+use serde_json::Value;
+use tokio::time::Instant;
 
 use super::Counts;
 use super::expression::{Conditions, Data, environment};
 use super::matching::{Matched, Matching, Write};
-use crate::policy::auth::Authorizer;
-use crate::net::outbound::{Client, Target};
 use crate::catalog::view::{KindName, Objects, View};
+use crate::net::outbound::{Client, Target};
+use crate::policy::auth::Authorizer;
 
 pub(super) use mutating::MutatingWebhooks;
 pub(super) use validating::ValidatingWebhooks;

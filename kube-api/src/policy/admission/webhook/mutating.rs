@@ -1,11 +1,11 @@
 //! Webhooks that may change an object, asked one after another.
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::patch::json_patch;
+use serde_json::{Value, json};
 
 use super::super::matching::{Matched, Write};
 use super::super::{Admission, Review, action};

@@ -2,9 +2,9 @@
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
+use serde_json::Value;
 
 use super::super::matching::{Matched, Write};
 use super::super::{Admission, Review, action};

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
-use serde::Deserialize;
-use serde_json::Value;
 use kube_api_schema::decode::{MediaType, decode};
 use kube_api_schema::object::meta_mut;
 use kube_api_storage::body::HEAVY;
+use serde::Deserialize;
+use serde_json::Value;
 
 use crate::policy::audit::policy::Scope;
 use crate::policy::audit::{Event, Level};

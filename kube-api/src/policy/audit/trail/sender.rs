@@ -6,11 +6,11 @@ use http::header::{AUTHORIZATION, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, Uri};
 use jiff::Timestamp;
-use kube_api_storage::user::User;
 use kube_api_storage::request::RequestInfo;
+use kube_api_storage::user::User;
 
-use crate::policy::audit::{Event, Level, ObjectReference, Stage};
 use crate::net::serve::ClientCertificate;
+use crate::policy::audit::{Event, Level, ObjectReference, Stage};
 
 /// Bytes of a client's name for itself.
 const MAX_AGENT: usize = 1024;

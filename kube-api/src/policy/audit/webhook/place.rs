@@ -6,14 +6,13 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Uri};
+use kube_api_schema::decode::{MediaType, decode};
+use kube_api_schema::object::text;
 use rustls::client::WantsClientCert;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use serde_json::Value;
-use kube_api_schema::decode::{MediaType, decode};
-use kube_api_schema::object::text;
-
 
 /// A server, and how to speak to it.
 #[derive(Debug)]

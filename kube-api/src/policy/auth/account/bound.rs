@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use serde_json::Value;
+use kube_api_pki::token::{Bound, Kubernetes};
 use kube_api_schema::error::Result;
 use kube_api_schema::object::meta;
-use kube_api_pki::token::{Bound, Kubernetes};
+use serde_json::Value;
 
 use super::LEEWAY;
 use crate::catalog::Reader;

@@ -1,7 +1,7 @@
 //! How others find the keys that verify service account tokens (OpenID Connect Discovery).
 
-use serde_json::{Value, json};
 use kube_api_storage::config::Config;
+use serde_json::{Value, json};
 
 use super::Tokens;
 

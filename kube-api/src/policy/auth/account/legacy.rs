@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
-use serde_json::{Value, json};
+use kube_api_pki::token::{Bound, Kubernetes, Signed, TokenError};
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{meta, text};
-use kube_api_pki::token::{Bound, Kubernetes, Signed, TokenError};
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::{Accepted, Tokens, account, bound};
 use crate::policy::auth::bearer::data;

@@ -9,14 +9,13 @@ use std::fmt::Debug;
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
-use kube_api_storage::user::User;
-use kube_api_schema::object::text;
 use kube_api_pki::token::TokenError;
+use kube_api_schema::object::text;
+use kube_api_storage::user::User;
+use serde_json::Value;
 
 pub(super) use bootstrap::BootstrapTokens;
 pub use listed::{StaticTokens, StaticTokensError};
-
 
 /// Knows whose some bearer tokens are. A call is made for every request that carries a token which nobody before knew.
 #[async_trait]

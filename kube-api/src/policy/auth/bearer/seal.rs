@@ -1,9 +1,8 @@
 //! Secrets that are compared, and never kept.
 
+use kube_api_schema::error::{Error, Result};
 use ring::hmac::{HMAC_SHA256, Key, Tag, sign, verify};
 use ring::rand::SystemRandom;
-use kube_api_schema::error::{Error, Result};
-
 
 /// Turns secrets into seals by a key that nobody knows. So how long a comparison takes says nothing about how much of a guess was right, also
 /// when a seal is looked up in a map.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use kube_api_storage::cache::Entry;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
-use kube_api_storage::cache::Entry;
 
 use super::graph::{Graph, Thing, fact, outline};
 use crate::catalog::Reader;

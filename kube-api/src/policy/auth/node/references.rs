@@ -1,8 +1,7 @@
 //! What the specification of a pod or a volume refers to.
 
-use serde_json::Value;
 use kube_api_schema::pointer::{Reach, step};
-
+use serde_json::Value;
 
 /// What a node may have to do with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_api_pki::token::{PublicKey, Signed, TokenError};
+use kube_api_schema::object::text;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
-use kube_api_schema::object::text;
-use kube_api_pki::token::{PublicKey, Signed, TokenError};
 
 use crate::net::outbound::{Client, Target};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use kube_api_cel::{Environment, Scope, Type, Value as Cel, escape};
-use serde_json::{Map, Value, json};
 use kube_api_storage::user::User;
+use serde_json::{Map, Value, json};
 
 use super::super::expression::Expression;
 

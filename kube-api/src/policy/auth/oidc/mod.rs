@@ -13,10 +13,10 @@ mod mapping;
 mod tests;
 
 use async_trait::async_trait;
-use serde_json::{Map, Value};
-use kube_api_storage::user::User;
 use kube_api_clock::Clock;
 use kube_api_pki::token::{Audiences, Signed, TokenError};
+use kube_api_storage::user::User;
+use serde_json::{Map, Value};
 
 pub use classic::ClassicProvider;
 

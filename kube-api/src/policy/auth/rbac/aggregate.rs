@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
+use kube_api_schema::selector::LabelSelector;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use kube_api_schema::selector::LabelSelector;
 
-use super::rule::list;
 use super::PolicyRule;
+use super::rule::list;
 
 /// An aggregated role whose rules are not the sum of its parts'.
 #[derive(Debug, PartialEq)]

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde::Deserialize;
-use serde_json::Value;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta_mut, text};
 use kube_api_schema::pointer::Reach;
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::covers::{described, missing, quoted};
 use super::{GROUP, PolicyRule, Rights};
+use crate::catalog::view::View;
 use crate::policy::admission::{Admission, Operation, Review};
 use crate::policy::auth::{Authorizer, Question, RuleList};
-use crate::catalog::view::View;
 
 /// Fields that the garbage collector changes, which give nobody anything.
 const COLLECTED: [&str; 4] = ["ownerReferences", "finalizers", "managedFields", "resourceVersion"];

@@ -5,10 +5,10 @@
 //! those that are sums of others, and `escalation` keeps everybody from granting more than they have.
 
 pub(crate) mod aggregate;
-pub(crate) mod defaults;
-pub(crate) mod reconcile;
 mod covers;
+pub(crate) mod defaults;
 mod escalation;
+pub(crate) mod reconcile;
 mod rights;
 mod rule;
 

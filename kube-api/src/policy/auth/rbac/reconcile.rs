@@ -1,8 +1,8 @@
 //! What a stored default role or binding lacks.
 
+use kube_api_schema::object::{field_mut, map_mut, text};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use kube_api_schema::object::{field_mut, map_mut, text};
 
 use super::PolicyRule;
 use super::covers::missing;

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use serde::Deserialize;
 use kube_api_storage::user::User;
+use serde::Deserialize;
 
 use super::rule::list;
 use super::{GROUP, PolicyRule};
-use crate::policy::auth::{Attributes, RuleList, Verdict};
 use crate::catalog::view::Objects;
+use crate::policy::auth::{Attributes, RuleList, Verdict};
 
 /// Who may do what, by subject, so that a decision costs as much with thousands of bindings as with a few.
 #[derive(Debug, Default)]

@@ -1,8 +1,7 @@
 //! One rule of a role.
 
-use serde::{Deserialize, Deserializer, Serialize};
 use kube_api_storage::request::RequestInfo;
-
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// What a rule allows: verbs on resources, or on paths that are no resources.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

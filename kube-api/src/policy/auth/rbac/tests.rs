@@ -3,8 +3,8 @@ use serde_json::{Value, json};
 use super::aggregate::due;
 use super::covers::{described, missing};
 use super::*;
-use crate::policy::auth::Question;
 use crate::catalog::view::Objects;
+use crate::policy::auth::Question;
 
 fn rights(objects: &[(&str, Value)]) -> Rights {
     let mut all = Objects::new(KINDS);

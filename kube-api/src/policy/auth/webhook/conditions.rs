@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use kube_api_cel::{Environment, Scope, Type, Value as Cel};
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use crate::policy::auth::configuration::sort;
 use crate::policy::auth::expression::Expression;
@@ -80,8 +80,8 @@ impl Conditions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::auth::webhook::review::spec;
     use crate::policy::auth::Question;
+    use crate::policy::auth::webhook::review::spec;
     use kube_api_storage::user::User;
 
     #[test]

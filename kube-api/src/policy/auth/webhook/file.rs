@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::SignedDuration;
-use serde::Deserialize;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::dns1123_subdomain;
+use serde::Deserialize;
 
 use super::{ReviewVersion, WebhookAuthorizer, WebhookSettings};
 use crate::policy::auth::configuration::{ConfigurationError, read};

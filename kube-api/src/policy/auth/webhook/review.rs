@@ -56,8 +56,8 @@ fn full(value: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kube_api_storage::user::User;
     use kube_api_schema::selector::FieldSelector;
+    use kube_api_storage::user::User;
 
     #[test]
     fn a_question_becomes_a_review() {

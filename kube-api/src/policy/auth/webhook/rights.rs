@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde::Deserialize;
 use kube_api_storage::user::User;
+use serde::Deserialize;
 
 use super::ReviewVersion;
 use super::answers::Answers;
 use super::ask::ask;
 use super::conditions::Conditions;
 use super::review::{review, spec};
+use crate::net::outbound::{Client, Target};
 use crate::policy::auth::configuration::ConfigurationError;
 use crate::policy::auth::{Attributes, Authorizer, Decision, Question, RuleList, Verdict};
-use crate::net::outbound::{Client, Target};
 
 /// Questions of this size and more are asked each time, in bytes: whoever sends them might want to fill the memory.
 const MAX_QUESTION: usize = 10_000;

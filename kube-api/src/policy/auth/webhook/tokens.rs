@@ -5,17 +5,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kube_api_pki::token::TokenError;
+use kube_api_storage::user::User;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use kube_api_storage::user::User;
-use kube_api_pki::token::TokenError;
 
 use super::ReviewVersion;
 use super::answers::Answers;
 use super::ask::ask;
+use crate::net::outbound::{Client, Target};
 use crate::policy::auth::configuration::ConfigurationError;
 use crate::policy::auth::{TokenAuthenticator, TokenOwner};
-use crate::net::outbound::{Client, Target};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -1,10 +1,10 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
+use kube_api_kinds::kinds::{Kinds, Strategy};
+use kube_api_kinds::lookup::Lookup;
 use kube_store::{MemoryStore, Store, StoreExt};
 use serde_json::json;
-use kube_api_kinds::lookup::Lookup;
-use kube_api_kinds::kinds::{Kinds, Strategy};
 
 use super::*;
 

@@ -2,13 +2,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::{StreamExt, stream};
+use kube_api_kinds::kinds::Kinds;
 use kube_store::{
     Error, LeaseRequest, LeaseResponse, MemoryStore, RangeRequest, RangeResponse, Result, Revision, Store,
     StoreExt, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use kube_api_kinds::kinds::Kinds;
 
 use crate::cache::{Cache, Filter, Start, Watcher};
 use crate::config::Config;

@@ -1,12 +1,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kube_api_kinds::kinds::Kinds;
+use kube_api_schema::error::Error;
+use kube_api_schema::selector::{FieldSelector, LabelSelector};
 use kube_store::{KeyValue, MemoryStore, Revision, Store, StoreExt};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
-use kube_api_schema::error::Error;
-use kube_api_kinds::kinds::Kinds;
-use kube_api_schema::selector::{FieldSelector, LabelSelector};
 
 use crate::cache::{Cache, ChangeKind, Delivery, Filter, Start, Watcher};
 use crate::config::Config;

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kube_api_schema::names::dns1123_subdomain;
 use prost::Message;
 use sha2::{Digest, Sha256};
-use kube_api_schema::names::dns1123_subdomain;
-
 
 /// The largest encrypted seed and name of a key, and all annotations together, in bytes.
 const MAX_SOURCE: usize = 1024;

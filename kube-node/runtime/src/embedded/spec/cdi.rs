@@ -1,9 +1,8 @@
 //! What CDI devices change in a specification.
 
-
-use kube_node_seam::Device;
 use kube_node_host::oci;
 use kube_node_host::oci::{DeviceKind, DeviceRule, Hooks, Spec, User};
+use kube_node_seam::Device;
 
 use super::devices;
 use crate::cdi::{DeviceNode, Edits, Hook, Mount};

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use kube_node_seam::Device;
 use kube_node_host::oci;
 use kube_node_host::oci::{DeviceKind, DeviceRule};
+use kube_node_seam::Device;
 
 use super::Inputs;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
-use kube_node_seam::{IdRange, Mount, MountPropagation};
 use kube_node_host::oci;
+use kube_node_seam::{IdRange, Mount, MountPropagation};
 
 use super::Inputs;
 

@@ -1,6 +1,5 @@
-
-use kube_node_seam::{Mount, Resources, SecurityProfile};
 use kube_node_host::oci::Memory;
+use kube_node_seam::{Mount, Resources, SecurityProfile};
 
 use super::mounts::{mounts, special};
 use super::*;

@@ -1,9 +1,9 @@
 use std::fs;
 
 use futures::future::try_join_all;
-use serde_json::json;
-use kube_node_seam::progress::Observer;
 use kube_node_seam::ImageService;
+use kube_node_seam::progress::Observer;
+use serde_json::json;
 
 use super::*;
 use crate::image::registry::tests::server::{Server, Trouble, digest};

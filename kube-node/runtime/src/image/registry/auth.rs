@@ -4,11 +4,11 @@ use std::{collections::HashMap, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderValue, StatusCode, Uri};
+use kube_node_seam::RegistryAuth;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
-use kube_node_seam::RegistryAuth;
 
 use super::{
     Endpoint, Fault,

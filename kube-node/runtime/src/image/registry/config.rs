@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use kube_node_seam::RegistryAuth;
 use regex::Regex;
 use serde::Deserialize;
-use kube_node_seam::RegistryAuth;
 
 use super::endpoint::Endpoint;
 use super::reference::Reference;

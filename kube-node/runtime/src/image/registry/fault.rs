@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use kube_node_seam::Error;
 
-
 /// Why something was not fetched.
 #[derive(Debug)]
 pub(crate) enum Fault {

@@ -43,8 +43,8 @@ mod transport;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use http::Uri;
-use parking_lot::RwLock;
 use kube_node_seam::RegistryAuth;
+use parking_lot::RwLock;
 
 use self::{
     access::Route,

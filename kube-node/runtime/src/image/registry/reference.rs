@@ -1,9 +1,7 @@
 //! Where an image is.
 
-
 use kube_node_seam::image_name::repository;
 use kube_node_seam::{Error, Result};
-
 
 /// The longest name that is taken, in bytes.
 const MAX_NAME: usize = 255;

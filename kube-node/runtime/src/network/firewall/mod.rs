@@ -19,8 +19,8 @@ mod tables;
 
 use std::fmt;
 
-use tokio::sync::Mutex;
 use kube_node_seam::Result;
+use tokio::sync::Mutex;
 
 use tables::Tables;
 
@@ -118,7 +118,9 @@ impl Firewall {
         *self.opened.lock().await = None;
         self.visit(Aim::Close).await?.into_iter().try_for_each(|finding| match finding {
             Finding::Blocked { firewall, cause, .. } if !cause.is_empty() => {
-                Err(kube_node_seam::Error::Failed(format!("remove the pod network's rules from {firewall}: {cause}")))
+                Err(kube_node_seam::Error::Failed(format!(
+                    "remove the pod network's rules from {firewall}: {cause}"
+                )))
             }
             _ => Ok(()),
         })

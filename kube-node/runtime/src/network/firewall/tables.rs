@@ -1,6 +1,5 @@
 //! What others have put into nftables, as far as it can drop the packets of pods.
 
-
 use kube_node_seam::{Error, Result};
 
 use super::Finding;

@@ -5,16 +5,16 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use ipnet::IpNet;
+use kube_node_host::resolv;
+use kube_node_seam::{Error, Result};
 use netlink_packet_core::NLM_F_DUMP;
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressScope};
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType};
-use kube_node_host::resolv;
-use kube_node_seam::{Error, Result};
 
 use super::{Fallbacks, HostNetwork, Network, POD_INTERFACES, SHORTEST_PREFIX, starts_with_any};
-use crate::network::netlink::{Part, Socket};
 use crate::network::MESH_ROUTES;
+use crate::network::netlink::{Part, Socket};
 
 impl HostNetwork {
     /// The networks of the calling thread's namespace, and the DNS servers of this machine. Blocks for about a millisecond.

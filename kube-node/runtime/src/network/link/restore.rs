@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+use kube_node_seam::{Error, Result};
 use netlink_packet_core::NLM_F_DUMP;
 use netlink_packet_route::AddressFamily::Inet;
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::route::{RouteAttribute, RouteHeader, RouteMessage, RouteScope, RouteType};
 use rustix::io::Errno;
-use kube_node_seam::{Error, Result};
 
 use super::{CREATE, Host, REPLACE, address, destination, mac, neighbour, route, up};
 use crate::network::host::{HostNetwork, Network};

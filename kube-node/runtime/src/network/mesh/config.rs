@@ -8,7 +8,6 @@ use std::time::Duration;
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
 
-
 /// How the pods of other machines are reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

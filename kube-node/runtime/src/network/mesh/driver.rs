@@ -8,10 +8,10 @@ use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use kube_ctrl_informer::{Known, Source, seed_for};
+use kube_node_seam::Result;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use kube_node_seam::Result;
 
 use super::{Applied, Machine, MeshConfig, Mode, Router};
 

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use ipnet::Ipv4Net;
+use kube_node_seam::{Error, Result};
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
 use netlink_packet_route::AddressFamily::{Bridge, Inet};
 use netlink_packet_route::RouteNetlinkMessage as Message;
@@ -13,7 +14,6 @@ use netlink_packet_route::address::AddressMessage;
 use netlink_packet_route::link::{LinkFlags, LinkMessage};
 use netlink_packet_route::route::RouteMessage;
 use rustix::io::Errno;
-use kube_node_seam::{Error, Result};
 
 use super::entry::{Entry, Step, Tunnel};
 use super::message;

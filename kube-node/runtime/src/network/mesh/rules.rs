@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::{IpNet, Ipv4Net};
-use parking_lot::Mutex;
 use kube_node_seam::Result;
+use parking_lot::Mutex;
 
 use super::{Machine, MeshConfig, Mode};
 use crate::network::filter::{self, Content, Rules};

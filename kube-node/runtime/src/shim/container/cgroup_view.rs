@@ -3,10 +3,10 @@
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-use rustix::fs::{Mode, OFlags, mkdirat, openat, symlinkat};
-use rustix::mount::MountAttrFlags;
 use kube_node_host::cgroup::Hierarchies;
 use kube_node_host::oci::Mount;
+use rustix::fs::{Mode, OFlags, mkdirat, openat, symlinkat};
+use rustix::mount::MountAttrFlags;
 
 use super::mounts::{self, Options};
 use super::resolve::{Kind, Root};

@@ -6,11 +6,11 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
+use kube_node_host::oci::Mount;
 use rustix::fs::{
     AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags, lgetxattr, llistxattr, lsetxattr,
     mknodat, utimensat,
 };
-use kube_node_host::oci::Mount;
 
 use super::resolve::Root;
 use super::{During, Result};

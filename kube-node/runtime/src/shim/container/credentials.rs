@@ -1,12 +1,12 @@
 //! Who a container's process is and what it may do.
 
+use kube_node_host::oci::{Capabilities, Process, User};
 use rustix::process::{Gid, Uid};
 use rustix::thread::{
     CapabilitySet, CapabilitySets, capability_is_in_bounding_set, clear_ambient_capability_set,
     configure_capability_in_ambient_set, remove_capability_from_bounding_set, set_capabilities,
     set_keep_capabilities, set_no_new_privs, set_thread_groups, set_thread_res_gid, set_thread_res_uid,
 };
-use kube_node_host::oci::{Capabilities, Process, User};
 
 use super::{During, Result};
 

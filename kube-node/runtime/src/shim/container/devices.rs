@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use kube_node_host::oci::{Device, DeviceKind};
 use rustix::fs::{AtFlags, FileType, Gid, Mode, Uid, chownat, makedev, mknodat, symlinkat};
 use rustix::io::Errno;
 use rustix::process::umask;
-use kube_node_host::oci::{Device, DeviceKind};
 
 use super::resolve::Root;
 use super::{During, Result};

@@ -3,9 +3,9 @@
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
-use rustix::thread::{ThreadNameSpaceType, move_into_thread_name_spaces};
 use kube_node_host::cgroup::Hierarchies;
 use kube_node_host::oci::Process;
+use rustix::thread::{ThreadNameSpaceType, move_into_thread_name_spaces};
 
 use super::program::{self, Program};
 use super::resolve::Root;

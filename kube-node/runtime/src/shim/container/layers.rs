@@ -7,9 +7,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
+use kube_node_host::oci::Mount;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use rustix::process::chdir;
-use kube_node_host::oci::Mount;
 
 use super::mounts::{self, Options};
 use super::resolve::Root;

@@ -4,12 +4,12 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
+use kube_node_host::oci::{Mount, Propagation};
 use rustix::fs::{CWD, FileType, PROC_SUPER_MAGIC, fstat, fstatfs};
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, OpenTreeFlags, fsconfig_create,
     fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen, move_mount, open_tree,
 };
-use kube_node_host::oci::{Mount, Propagation};
 
 use super::resolve::{Kind, Root};
 use super::{During, Result};

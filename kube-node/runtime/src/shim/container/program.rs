@@ -7,10 +7,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use kube_node_host::oci::{AppArmor, Process};
 use rustix::io::Errno;
 use rustix::process::{chdir, getcwd};
 use rustix::thread::CapabilitySet;
-use kube_node_host::oci::{AppArmor, Process};
 
 use super::channel::{Channel, Message};
 use super::{During, Result, credentials, reason};

@@ -4,12 +4,12 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
-use rustix::mount::{MountAttrFlags, MountPropagationFlags, UnmountFlags, mount_change, unmount};
-use rustix::process::{chdir, fchdir, pivot_root};
-use rustix::thread::CapabilitySet;
 use kube_node_host::cgroup::Hierarchies;
 use kube_node_host::oci;
 use kube_node_host::oci::{Hooks, Mount, Process, Propagation, Spec};
+use rustix::mount::{MountAttrFlags, MountPropagationFlags, UnmountFlags, mount_change, unmount};
+use rustix::process::{chdir, fchdir, pivot_root};
+use rustix::thread::CapabilitySet;
 
 use super::layers::Layers;
 use super::mounts::{self, Options};

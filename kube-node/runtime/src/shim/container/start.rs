@@ -5,11 +5,11 @@ use std::fs::{self, File};
 use std::os::fd::AsFd;
 use std::path::Path;
 
+use kube_node_host::cgroup::Hierarchies;
+use kube_node_host::oci::{AppArmor, Hooks, NamespaceKind, Process, Seccomp, Spec};
 use rustix::fs::Mode;
 use rustix::process::{getpid, umask};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use kube_node_host::cgroup::Hierarchies;
-use kube_node_host::oci::{AppArmor, Hooks, NamespaceKind, Process, Seccomp, Spec};
 
 use super::channel::Channel;
 use super::program::{self, Program};

@@ -4,10 +4,10 @@ use std::fs;
 use std::io::{self, PipeReader, PipeWriter, pipe};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
+use kube_node_host::oci::Process;
 use rustix::fs::{FileType, Uid, fchown, fstat};
 use rustix::process::{ioctl_tiocsctty, setsid};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
-use kube_node_host::oci::Process;
 
 use super::channel::{Channel, Message};
 use super::spawn::Spawned;

@@ -3,8 +3,8 @@
 use std::os::fd::AsFd;
 
 use jiff::Timestamp;
-use rustix::process::Signal;
 use kube_node_host::oci::Resources;
+use rustix::process::Signal;
 
 use super::{Server, reply};
 use crate::shim::conn::Role;

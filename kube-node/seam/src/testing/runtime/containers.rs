@@ -1,6 +1,8 @@
 use super::harness::{RuntimeHarness, SuitePod, until};
 use crate::Error;
-use crate::{ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, Resources, SandboxId};
+use crate::{
+    ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, Resources, SandboxId,
+};
 
 pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
     let pod = harness.pod("made").await;

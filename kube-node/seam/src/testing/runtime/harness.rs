@@ -2,7 +2,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStatus, NamespaceMode, PodRef, Runtime, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus};
+use crate::{
+    ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStatus, NamespaceMode, PodRef,
+    Runtime, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+};
 
 /// Longer than anything takes that ends at all.
 pub(super) const LIMIT: Duration = Duration::from_secs(60);

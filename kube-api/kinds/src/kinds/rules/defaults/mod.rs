@@ -14,10 +14,10 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-use serde_json::{Map, Value};
 use kube_api_schema::budget::{Cost, spend};
 use kube_api_schema::level::DEFAULTS;
 use kube_api_schema::pointer::key;
+use serde_json::{Map, Value};
 
 use parse::{expand, rule};
 

@@ -1,7 +1,7 @@
 //! Files of one volume that are in each other's way.
 
-use serde_json::{Map, Value};
 use kube_api_schema::pointer::Reach;
+use serde_json::{Map, Value};
 
 use crate::kinds::validate::{items, text};
 

@@ -12,10 +12,10 @@ mod tests;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 use kube_api_schema::names;
 use kube_api_schema::pointer::Reach;
 use kube_api_values::quantity::Quantity;
+use serde_json::Value;
 
 use super::{list, text};
 use crate::kinds::validate::is_new;

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{list, text};
 use crate::kinds::validate::formats::{address, range};

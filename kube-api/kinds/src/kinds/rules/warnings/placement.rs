@@ -1,7 +1,7 @@
 //! Where pods want to be.
 
-use serde_json::Value;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::{list, text};
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use kube_api_schema::names;
 use kube_api_schema::pointer::Reach;
+use serde_json::Value;
 
 use super::placement::placement;
 use super::{annotations, claim_spec, files, fraction, gone, is_news, list, name, network, text};

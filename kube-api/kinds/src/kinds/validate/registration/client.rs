@@ -1,7 +1,7 @@
 //! Where a webhook listens.
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use crate::kinds::validate::{Errors, Path, names, number, text};
 

@@ -6,8 +6,8 @@ mod rule;
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use crate::kinds::validate::check::Check::{Format, Known, Required, Unique, When, With};
 use crate::kinds::validate::{Errors, Line, Path, label_selector, names, text};

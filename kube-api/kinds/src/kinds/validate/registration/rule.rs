@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use kube_api_schema::field::FieldError;
+use serde_json::Value;
 
 use crate::kinds::validate::{Errors, Path, each, items, names, text};
 

@@ -5,8 +5,8 @@
 //! What comes of it is `ok`, a part of a complaint, `warns` and a part of a warning, `shows` and a part of the table's row,
 //! or a pointer and the JSON that lies there. Objects are written as YAML on one line.
 
-use serde_json::{Value, json};
 use kube_api_schema::schema::FieldValidation;
+use serde_json::{Value, json};
 
 use crate::kinds::{Kind, Kinds, Part};
 use crate::table::{IncludeObject, row};

@@ -1,4 +1,3 @@
-
 use kube_node_seam::image_name::normalize;
 
 use super::*;

@@ -4,8 +4,8 @@ use http::Method;
 
 use super::*;
 use crate::image::ImageStore;
-use server::Trouble;
 use kube_node_seam::ImageService;
+use server::Trouble;
 
 fn platform(digest: &str, os: &str, architecture: &str) -> Value {
     json!({"digest": digest, "platform": {"os": os, "architecture": architecture}})

@@ -8,8 +8,8 @@ mod trouble;
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use kube_node_seam::{Error, RegistryAuth};
+use serde_json::{Value, json};
 
 use self::server::{Server, digest};
 use super::{Download, Fault, Limits, Reference, RegistryClient, Sources};

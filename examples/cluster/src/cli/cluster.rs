@@ -1,0 +1,127 @@
+//! The whole cluster in one process: each role as the crate has it, in the order in which they need each other.
+
+mod clean;
+mod command;
+mod control_plane;
+mod demo_app;
+mod dns;
+mod doctor;
+mod flags;
+mod group;
+mod host;
+mod hosted;
+mod identities;
+mod ingress;
+mod join;
+mod kubelet_flags;
+mod lifecycle;
+mod mesh;
+mod metrics;
+mod node;
+mod objects;
+mod ranges;
+mod record;
+mod reports;
+mod self_check;
+mod server;
+mod service;
+mod settings;
+mod statics;
+mod store;
+mod summary;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
+
+use crate::cli::progress::Progress;
+use crate::cli::state_dir::{StateDir, make_private};
+use crate::cli::{Failure, demo, programs, role_logs, roles};
+pub use command::Command;
+pub use flags::{Flags, Runtime, Store};
+pub use kubelet_flags::KubeletFlags;
+use lifecycle::Parts;
+pub use ranges::TypedRanges;
+
+/// Runs the program `cluster`. Call it first in `main`: the process may have been started as the supervisor of a pod.
+pub fn main() -> ExitCode {
+    // This executable is also the supervisor of each pod and the program in the demo image.
+    kube_node::shim::maybe_run();
+    demo::maybe_run();
+    if let Some(program) = programs::started_as() {
+        return program();
+    }
+    role_logs::keep();
+    let command = <Command as clap::Parser>::parse();
+    roles::main(|shutdown| command.run(shutdown))
+}
+
+/// Starts a cluster, shows what it does, and runs it until `shutdown`.
+///
+/// # Errors
+/// If a part can't start, or fails later.
+pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
+    if !flags.clean {
+        // Before the folder is asked for, which the node's agent may have.
+        join::refuse_joined(&flags.data_dir)?;
+    }
+    if flags.certificates_only {
+        make_private(&flags.data_dir)?;
+        return identities::write_all(&ranges::remembered(&flags)?.unwrap_or(flags));
+    }
+    if flags.clean && !flags.data_dir.exists() {
+        return Err(format!("{} does not exist", flags.data_dir.display()).into());
+    }
+    let _ours = StateDir::open(&flags.data_dir)?;
+    if flags.clean {
+        return clean::clean(&flags).await;
+    }
+    let flags = group::seated(flags)?;
+    store::check(&flags)?;
+    let start = async |parts: &mut Parts, progress: &mut Progress| start(&flags, parts, progress).await;
+    lifecycle::live(shutdown, start, |flags| format!("stopping{}", summary::what_stays(flags))).await
+}
+
+/// Starts all parts; the flags with the ranges that are in force.
+async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progress) -> Result<Flags, Failure> {
+    progress.say(&summary::greeting(flags));
+    let were_static = !flags.static_pods && statics::retire(flags, &statics::ROLES).await?;
+    let store = if flags.static_pods { None } else { Some(store::open(flags, parts, progress).await?) };
+    let (settled, is_first_start) = ranges::settle(flags, store.as_deref(), progress).await?;
+    let flags = &settled;
+    host::start(flags, parts, progress).await?;
+    let control_plane = match store {
+        Some(store) => inside(flags, store, were_static, parts, progress).await?,
+        None => statics::start(flags, parts, progress).await?,
+    };
+    join::publish(flags, &control_plane, parts)?;
+    metrics::start(flags, &control_plane, parts, progress).await?;
+    ingress::start(flags, &control_plane, parts, progress).await?;
+    let admin = control_plane.admin();
+    if is_first_start && !flags.no_demo {
+        self_check::run(flags, &admin, progress).await;
+    }
+    progress.say(&summary::summary(flags, &admin).await?);
+    Ok(settled)
+}
+
+/// Starts the control plane in this process, and the node.
+async fn inside(
+    flags: &Flags,
+    store: Arc<dyn kube_store::Store>,
+    were_static: bool,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<control_plane::ControlPlane, Failure> {
+    if !matches!(flags.store, Store::Etcd(_)) {
+        let serving = hosted::serve_store(flags, store.clone(), parts.shutdown.clone(), progress).await?;
+        parts.spawn("etcd", serving);
+    }
+    let control_plane = control_plane::start(flags, store, parts, progress).await?;
+    if were_static {
+        statics::withdraw(&control_plane.admin()).await?;
+    }
+    node::start(flags, &control_plane, parts, progress).await?;
+    Ok(control_plane)
+}

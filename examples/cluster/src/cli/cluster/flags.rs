@@ -1,0 +1,279 @@
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use clap::Parser;
+use ipnet::IpNet;
+use kube_api::auth::AuthorizationMode;
+use kube_node::adapter::cri::CgroupDriver;
+use kube_node::network::mesh::Mode;
+
+use super::{KubeletFlags, TypedRanges};
+use crate::cli::encryption::EncryptionFlags;
+use crate::cli::etcd::EtcdFlags;
+use crate::cli::machine;
+use crate::cli::node_role::ImageFlags;
+
+/// A whole Kubernetes cluster in one process.
+///
+/// As root it runs containers and programs the kernel's packet filter; otherwise it simulates containers and serves Services from user
+/// space. Ctrl-C stops it and leaves the containers running; started again with the same --data-dir it adopts them.
+#[derive(Parser, Clone, Debug)]
+#[command(name = "cluster", version)]
+pub struct Flags {
+    /// Which ranges were typed. First, since reading a flag takes it out of the matches.
+    #[command(flatten)]
+    pub typed_ranges: TypedRanges,
+    /// Folder for all state: certificates, store, images, containers.
+    #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
+    pub data_dir: PathBuf,
+    /// The kubeconfig that gets the administrator's access, beside what it holds, as the current context [default:
+    /// DATA_DIR/admin.kubeconfig].
+    #[arg(long, value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+    /// TCP port of the API server, on all addresses.
+    #[arg(long, default_value_t = 6443, value_name = "PORT")]
+    pub secure_port: u16,
+    /// TCP port of the node agent (logs, exec), on all addresses.
+    #[arg(long, default_value_t = 10250, value_name = "PORT")]
+    pub kubelet_port: u16,
+    /// TCP port on which Ingresses answer over HTTP, on all addresses; 0 leaves it out.
+    #[arg(long, default_value_t = 80, value_name = "PORT")]
+    pub ingress_http_port: u16,
+    /// TCP port on which Ingresses answer over HTTPS, on all addresses; 0 leaves it out.
+    #[arg(long, default_value_t = 443, value_name = "PORT")]
+    pub ingress_https_port: u16,
+    /// Bring the definitions of the Gateway API, if the cluster has none, and a GatewayClass `cluster`; Gateways answer where Ingresses do.
+    #[arg(long)]
+    pub gateway_api: bool,
+    /// Do not deploy the demo at the first start.
+    #[arg(long)]
+    pub no_demo: bool,
+    /// Where the state goes: memory, embedded, rocksdb, or etcd=URL[,URL...].
+    #[arg(long, default_value = "embedded", value_name = "STORE")]
+    pub store: Store,
+    /// How an etcd is used.
+    #[command(flatten)]
+    pub etcd: EtcdFlags,
+    /// What runs containers: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
+    #[arg(long, value_name = "RUNTIME")]
+    pub runtime: Option<Runtime>,
+    /// The cgroup driver of a CRI runtime that can't be asked for it, as containerd before 2.0: cgroupfs or systemd.
+    #[arg(long, default_value = "cgroupfs", value_name = "DRIVER")]
+    pub cgroup_driver: CgroupDriver,
+    /// How registries are reached.
+    #[command(flatten)]
+    pub images: ImageFlags,
+    /// Number of simulated nodes beside the real one.
+    #[arg(long, default_value_t = 0, value_name = "N")]
+    pub nodes: usize,
+    /// Address range of pods; each node gets a /24 of it. A first start takes another than the default of a range if that overlaps a network of this
+    /// machine; later starts remember all three ranges.
+    #[arg(long, default_value = "10.244.0.0/16", value_name = "CIDR")]
+    pub cluster_cidr: IpNet,
+    /// Address range of Services.
+    #[arg(long, default_value = "10.96.0.0/12", value_name = "CIDR")]
+    pub service_cidr: IpNet,
+    /// Addresses of Services of type LoadBalancer. They answer on the cluster's machines, and to others that have a route to one of these.
+    #[arg(long, default_value = "10.112.0.0/24", value_name = "CIDR")]
+    pub load_balancer_cidr: IpNet,
+    /// How this machine reaches the pods of others: auto (directly where the machines share a link, else through a VXLAN tunnel), direct, vxlan, or none,
+    /// if somebody else sees to it.
+    #[arg(long, default_value_t, value_name = "WAY")]
+    pub pod_network: Mode,
+    /// Add no rules for the interfaces of pods to Docker's, ufw's or firewalld's; print the commands instead.
+    #[arg(long)]
+    pub no_firewall_rules: bool,
+    /// Settings of every node.
+    #[command(flatten)]
+    pub kubelet: KubeletFlags,
+    /// Who decides what somebody may do, one after another: Node, RBAC, AlwaysAllow, AlwaysDeny.
+    #[arg(long, default_value = "Node,RBAC", value_delimiter = ',', value_name = "MODES")]
+    pub authorization_mode: Vec<AuthorizationMode>,
+    /// Which objects are encrypted in the store.
+    #[command(flatten)]
+    pub encryption: EncryptionFlags,
+    /// This machine's address, as other machines reach it [default: the one packets to the outside carry, followed when it changes].
+    #[arg(long, value_name = "IP")]
+    pub node_ip: Option<IpAddr>,
+    /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler as static pods, from manifests in the folder `manifests` of the
+    /// data folder, instead of inside of this process.
+    #[arg(long, conflicts_with_all = ["store", "nodes", "encryption_provider_config"])]
+    pub static_pods: bool,
+    /// The address at which other machines reach the API server: machines that join get it, and the server's certificate is for it [default:
+    /// --node-ip]. Kubeconfigs name it if it is given, else loopback.
+    #[arg(long, value_name = "IP")]
+    pub advertise_address: Option<IpAddr>,
+    /// Instead of starting: write the certificates and kubeconfigs that the roles as separate processes start with.
+    #[arg(long)]
+    pub certificates_only: bool,
+    /// Instead of starting: stop and remove the pods of earlier runs with this --data-dir, and take back what was changed on this
+    /// machine. The state stays.
+    #[arg(long)]
+    pub clean: bool,
+}
+
+/// Where the API server keeps its objects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Store {
+    /// In memory: gone with the process.
+    Memory,
+    /// In the embedded engine below the data folder.
+    Embedded,
+    /// In RocksDB below the data folder.
+    RocksDb,
+    /// In an etcd cluster.
+    Etcd(Vec<String>),
+}
+
+/// What runs containers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Runtime {
+    /// The built-in runtime.
+    Embedded,
+    /// A runtime that speaks CRI on this socket.
+    Cri(PathBuf),
+    /// None: containers are simulated.
+    Fake,
+}
+
+impl FromStr for Store {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.split_once('=') {
+            None if text == "memory" => Ok(Self::Memory),
+            None if text == "embedded" => Ok(Self::Embedded),
+            None if text == "rocksdb" => Ok(Self::RocksDb),
+            Some(("etcd", urls)) if !urls.is_empty() => {
+                Ok(Self::Etcd(urls.split(',').map(str::to_owned).collect()))
+            }
+            _ => Err("expected memory, embedded, rocksdb or etcd=URL".into()),
+        }
+    }
+}
+
+impl FromStr for Runtime {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.split_once('=') {
+            None if text == "embedded" => Ok(Self::Embedded),
+            None if text == "fake" => Ok(Self::Fake),
+            Some(("cri", socket)) if !socket.is_empty() => {
+                Ok(Self::Cri(socket.strip_prefix("unix://").unwrap_or(socket).into()))
+            }
+            _ => Err("expected embedded, cri=SOCKET or fake".into()),
+        }
+    }
+}
+
+impl fmt::Display for Runtime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Embedded => f.write_str("embedded"),
+            Self::Cri(socket) => write!(f, "cri={}", socket.display()),
+            Self::Fake => f.write_str("fake"),
+        }
+    }
+}
+
+impl Flags {
+    /// The runtime asked for, or the best this user can have.
+    pub fn runtime(&self) -> Runtime {
+        let possible = if machine::is_root() { Runtime::Embedded } else { Runtime::Fake };
+        self.runtime.clone().unwrap_or(possible)
+    }
+
+    /// Whether rules are added to the machine's firewall: only for interfaces that are ours.
+    pub(super) fn manages_firewall(&self) -> bool {
+        !self.no_firewall_rules && self.runtime() == Runtime::Embedded
+    }
+
+    /// Where the administrator's kubeconfig goes.
+    pub fn kubeconfig(&self) -> PathBuf {
+        self.kubeconfig.clone().unwrap_or_else(|| self.data_dir.join("admin.kubeconfig"))
+    }
+
+    /// Folder of static pods, which run whatever the API server says.
+    pub fn manifests(&self) -> PathBuf {
+        self.data_dir.join("manifests")
+    }
+
+    /// This machine's address.
+    pub fn node_ip(&self) -> IpAddr {
+        self.node_ip.unwrap_or_else(machine::node_ip)
+    }
+
+    /// The address at which other machines reach the API server.
+    pub fn advertise_address(&self) -> IpAddr {
+        self.advertise_address.unwrap_or_else(|| self.node_ip())
+    }
+
+    /// The API server as other machines reach it.
+    pub fn server(&self) -> String {
+        format!("https://{}", SocketAddr::new(self.advertise_address(), self.secure_port))
+    }
+
+    /// The API server as kubeconfigs name it. On this machine they are good also when its address changes.
+    pub fn kubeconfigs_server(&self) -> String {
+        let address = self.advertise_address.unwrap_or(IpAddr::from([127, 0, 0, 1]));
+        format!("https://{}", SocketAddr::new(address, self.secure_port))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stores_and_runtimes_are_read() {
+        assert_eq!("memory".parse(), Ok(Store::Memory));
+        assert_eq!(
+            "etcd=http://a:1,http://b:2".parse(),
+            Ok(Store::Etcd(vec!["http://a:1".into(), "http://b:2".into()]))
+        );
+        assert_eq!("cri=unix:///run/c.sock".parse(), Ok(Runtime::Cri("/run/c.sock".into())));
+        for runtime in [Runtime::Embedded, Runtime::Cri("/run/c.sock".into()), Runtime::Fake] {
+            assert_eq!(runtime.to_string().parse(), Ok(runtime));
+        }
+        for wrong in ["", "etcd", "etcd=", "sqlite", "memory=1"] {
+            assert!(wrong.parse::<Store>().is_err(), "{wrong}");
+        }
+        for wrong in ["docker", "cri", "cri=", "fake=1"] {
+            assert!(wrong.parse::<Runtime>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn kubeconfigs_are_for_this_machine_unless_told() {
+        let server = |given: &str| Flags::try_parse_from(given.split(' ')).unwrap().kubeconfigs_server();
+        assert_eq!(server("cluster --node-ip 192.0.2.1"), "https://127.0.0.1:6443");
+        assert_eq!(server("cluster --advertise-address 192.0.2.1"), "https://192.0.2.1:6443");
+    }
+
+    #[test]
+    fn the_flags_are_consistent() {
+        use clap::CommandFactory;
+        Flags::command().debug_assert();
+    }
+
+    #[test]
+    fn the_cgroup_driver_is_one_of_two() {
+        let driver = |given: &str| Flags::try_parse_from(given.split(' ')).map(|flags| flags.cgroup_driver);
+        assert_eq!(driver("cluster").expect("a default"), CgroupDriver::Cgroupfs);
+        assert_eq!(driver("cluster --cgroup-driver systemd").expect("a flag"), CgroupDriver::Systemd);
+        assert!(driver("cluster --cgroup-driver docker").is_err());
+    }
+
+    #[test]
+    fn the_folder_is_where_the_program_was_started() {
+        let folder =
+            |given: &str| Flags::try_parse_from(["cluster", "--data-dir", given]).map(|flags| flags.data_dir);
+        let here = std::env::current_dir().expect("a folder");
+        assert_eq!(folder("data").expect("a flag"), here.join("data"));
+        assert_eq!(folder("/data").expect("a flag"), PathBuf::from("/data"));
+        assert!(folder("").is_err());
+    }
+}

@@ -1,0 +1,140 @@
+//! How a machine's store gets into the group, and out of it.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::seat::{CLIENTS, url};
+use super::{Seat, patiently};
+use crate::cli::etcdctl::Server;
+use crate::cli::{Failure, etcd_member};
+
+/// A member gives up on its group before that, and says why.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The members of the store, as the machine with a seat asks them.
+pub(in crate::cli::cluster) struct Members {
+    seat: Seat,
+    tls: Arc<rustls::ClientConfig>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Member {
+    #[serde(rename = "ID")]
+    id: String,
+    /// Empty until it has run.
+    name: String,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Vec<String>,
+    is_learner: bool,
+}
+
+impl Member {
+    fn address(&self) -> Option<IpAddr> {
+        Some(self.peer_urls.first()?.strip_prefix("https://")?.parse::<SocketAddr>().ok()?.ip())
+    }
+}
+
+impl Members {
+    pub(in crate::cli::cluster) fn new(dir: &Path, seat: &Seat) -> Result<Self, Failure> {
+        let (identity, ca) = etcd_member::identity(&dir.join("pki"), &seat.node, seat.address)?;
+        Ok(Self { seat: seat.clone(), tls: Arc::new(etcd_member::client_tls(Some(&identity), &ca)?) })
+    }
+
+    /// Lets the group expect this machine's empty store. As a learner it costs no majority if it never comes.
+    pub(in crate::cli::cluster) async fn add(&self) -> Result<(), Failure> {
+        let Some(sponsor) = self.seat.sponsor else { return Ok(()) };
+        let learner = json!({"peerURLs": [self.seat.peer_url()], "isLearner": true});
+        match self.own(sponsor).await? {
+            // One learns at a time.
+            None => patiently(|| self.call(sponsor, "add", learner.clone())).await.map(drop),
+            Some(own) if own.name.is_empty() => Ok(()),
+            Some(Member { name, id, .. }) => {
+                let (address, id) = (self.seat.address, id.parse::<u64>()?);
+                Err(format!("the store has a member {name} at {address} already: `etcdctl member remove {id:x}` if that machine is gone").into())
+            }
+        }
+    }
+
+    /// Waits until this machine's member has caught up, and gives it its vote.
+    pub(in crate::cli::cluster) async fn promote(&self) -> Result<(), Failure> {
+        let (at, own_url) = (self.seat.sponsor.unwrap_or(self.seat.address), self.seat.peer_url());
+        patiently(|| async {
+            match self.own(at).await?.filter(|own| !own.name.is_empty()) {
+                None => Err(format!("the store has not heard from its member at {own_url}").into()),
+                Some(own) if own.is_learner => {
+                    self.call(at, "promote", json!({"ID": own.id})).await.map(drop)
+                }
+                Some(_) => Ok(()),
+            }
+        })
+        .await
+    }
+
+    /// Another machine that answers, if enough of them do to go on without this one.
+    pub(in crate::cli::cluster) async fn successor(&self) -> Result<IpAddr, Failure> {
+        let members = match (self.list(self.seat.address).await, self.seat.sponsor) {
+            (Err(_), Some(sponsor)) => self.list(sponsor).await?,
+            (members, _) => members?,
+        };
+        let voters = members.iter().filter(|member| !member.is_learner).filter_map(Member::address);
+        let others = voters.filter(|at| *at != self.seat.address);
+        let asked = others.map(|at| async move { self.list(at).await.ok().map(|_| at) });
+        Ok(of_majority(&futures::future::join_all(asked).await)?)
+    }
+
+    /// Has another machine take this one's member out, if it is in.
+    pub(in crate::cli::cluster) async fn remove(&self, successor: IpAddr) -> Result<(), Failure> {
+        patiently(|| async {
+            // One that could not join because its address is taken must not take out the one that has it.
+            let is_own = |own: &Member| own.name.is_empty() || own.name == self.seat.node;
+            let Some(own) = self.own(successor).await?.filter(is_own) else { return Ok(()) };
+            self.call(successor, "remove", json!({"ID": own.id})).await.map(drop)
+        })
+        .await
+    }
+
+    async fn own(&self, at: IpAddr) -> Result<Option<Member>, Failure> {
+        let is_own = |member: &Member| member.address() == Some(self.seat.address);
+        Ok(self.list(at).await?.into_iter().find(is_own))
+    }
+
+    async fn list(&self, at: IpAddr) -> Result<Vec<Member>, Failure> {
+        Ok(Vec::deserialize(&self.call(at, "list", json!({"linearizable": true})).await?["members"])?)
+    }
+
+    async fn call(&self, at: IpAddr, verb: &str, request: Value) -> Result<Value, Failure> {
+        let (url, method) = (url(at, CLIENTS), format!("cluster/member/{verb}"));
+        let server = Server::new(&url, Some(&self.tls))?;
+        let answer = tokio::time::timeout(PATIENCE, server.call(&method, &request)).await;
+        let answer = answer.unwrap_or_else(|_| Err("no answer in time".into()));
+        Ok(answer.map_err(|error| format!("the store at {url}: {error}"))?)
+    }
+}
+
+/// One of those that have answered, if most have.
+fn of_majority(others: &[Option<IpAddr>]) -> Result<IpAddr, String> {
+    let (all, there) = (others.len(), others.iter().flatten().count());
+    others.iter().flatten().next().copied().filter(|_| there > all / 2).ok_or_else(|| match all {
+        0 => "it is the last machine of the control plane".to_owned(),
+        _ => format!("the store would stop, with {there} of its {all} other members answering"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_goes_only_if_the_rest_can_decide() {
+        let up = Some(IpAddr::from([192, 0, 2, 1]));
+        for (others, goes) in [(&[][..], None), (&[up], up), (&[up, None], None), (&[None, up, up], up)] {
+            assert_eq!(of_majority(others).ok(), goes, "{others:?}");
+        }
+    }
+}

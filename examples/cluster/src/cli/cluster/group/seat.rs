@@ -1,0 +1,100 @@
+//! What a machine of the control plane knows of its place among the others.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cli::Failure;
+use crate::cli::cluster::{Flags, record};
+
+const FILE: &str = "control-plane.json";
+/// Where a member of the store answers clients.
+pub(super) const CLIENTS: u16 = 2379;
+const PEERS: u16 = 2380;
+
+/// A machine's place in a control plane of several.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli::cluster) struct Seat {
+    pub(in crate::cli::cluster) node: String,
+    /// Where the others reach it, for good.
+    pub(in crate::cli::cluster) address: IpAddr,
+    /// The machine that lets it in; the first has none.
+    pub(in crate::cli::cluster) sponsor: Option<IpAddr>,
+    /// Whether its member of the store has got its vote.
+    pub(in crate::cli::cluster) votes: bool,
+    secure_port: u16,
+    authorization_mode: Vec<String>,
+}
+
+pub(super) fn url(address: IpAddr, port: u16) -> String {
+    format!("https://{}", SocketAddr::new(address, port))
+}
+
+impl Seat {
+    pub(in crate::cli::cluster) fn first(node: String, flags: &Flags) -> Self {
+        let authorization_mode = flags.authorization_mode.iter().map(ToString::to_string).collect();
+        let (address, secure_port) = (flags.advertise_address(), flags.secure_port);
+        Self { node, address, sponsor: None, votes: false, secure_port, authorization_mode }
+    }
+
+    /// That of a machine which this one lets in.
+    pub(in crate::cli::cluster) fn next(&self, node: &str, address: IpAddr) -> Self {
+        Self { node: node.to_owned(), address, sponsor: Some(self.address), votes: false, ..self.clone() }
+    }
+
+    pub(in crate::cli::cluster) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
+        record::read(&dir.join(FILE))
+    }
+
+    pub(in crate::cli::cluster) fn write(&self, dir: &Path) -> Result<(), Failure> {
+        record::write(&dir.join(FILE), self)
+    }
+
+    pub(in crate::cli::cluster) fn forget(dir: &Path) -> Result<(), Failure> {
+        record::remove(&dir.join(FILE))
+    }
+
+    /// The flags with what all these machines have agreed on.
+    pub(in crate::cli::cluster) fn over(&self, flags: Flags) -> Result<Flags, Failure> {
+        let authorization_mode =
+            self.authorization_mode.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
+        let (advertise_address, secure_port) = (Some(self.address), self.secure_port);
+        Ok(Flags { static_pods: true, advertise_address, secure_port, authorization_mode, ..flags })
+    }
+
+    /// The API server of one of the machines.
+    pub(in crate::cli::cluster) fn server(&self, machine: IpAddr) -> String {
+        url(machine, self.secure_port)
+    }
+
+    pub(super) fn peer_url(&self) -> String {
+        url(self.address, PEERS)
+    }
+
+    /// The machine need not have the address at which it is reached.
+    pub(in crate::cli::cluster) fn listens_at(&self) -> IpAddr {
+        if self.address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
+    }
+
+    /// What makes its etcd a member, whose certificates are in `pki`.
+    pub(in crate::cli::cluster) fn etcd_flags(&self, pki: &str) -> [String; 7] {
+        // No node has a capital letter in its name.
+        let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEERS))).unwrap_or_default();
+        [
+            format!("--initial-advertise-peer-urls={}", self.peer_url()),
+            format!("--initial-cluster={}={}{sponsor}", self.node, self.peer_url()),
+            format!("--initial-cluster-state={}", if sponsor.is_empty() { "new" } else { "existing" }),
+            format!("--listen-peer-urls={}", url(self.listens_at(), PEERS)),
+            format!("--peer-cert-file={pki}/server.crt"),
+            format!("--peer-key-file={pki}/server.key"),
+            format!("--peer-trusted-ca-file={pki}/ca.crt"),
+        ]
+    }
+
+    #[cfg(test)]
+    pub(in crate::cli::cluster) fn example() -> Self {
+        Self::first("one".into(), &clap::Parser::parse_from(["cluster", "--node-ip", "192.0.2.1"]))
+    }
+}

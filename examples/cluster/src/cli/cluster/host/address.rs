@@ -1,0 +1,103 @@
+//! The node's address and routes, as networks come and go.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use ipnet::IpNet;
+use kube_node::network::host::{Fallbacks, HostNetwork};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::runs_pods;
+use crate::cli::Failure;
+use crate::cli::cluster::group::Seat;
+use crate::cli::cluster::{Flags, Parts, Store, ranges};
+use crate::cli::machine::{self, POLL};
+use crate::cli::progress::Progress;
+
+/// How long a machine may be without any address before its node does without one: DHCP and cables come back.
+const OUTAGE: Duration = Duration::from_secs(30);
+
+/// The address that a node which starts now would get.
+fn best(flags: &Flags) -> IpAddr {
+    let found = machine::find_node_ip();
+    if found.is_loopback() && runs_pods(flags) { Fallbacks::ADDRESS } else { found }
+}
+
+pub(super) fn start(flags: &Flags, parts: &mut Parts, progress: &Progress) -> Result<(), Failure> {
+    machine::pin_node_ip(best(flags));
+    if flags.node_ip() == Fallbacks::ADDRESS {
+        progress.say(&format!(
+            "  this machine has no IPv4 address: its node has {} until it gets one",
+            Fallbacks::ADDRESS
+        ));
+    }
+    let (flags, shutdown, mut told) = (flags.clone(), parts.shutdown.clone(), Vec::new());
+    reconcile(&flags, &mut told)?;
+    parts.spawn("host network", async move {
+        while shutdown.run_until_cancelled(sleep(POLL)).await.is_some() {
+            if let Err(error) = reconcile(&flags, &mut told) {
+                tracing::debug!(%error, "host network sync failed, retrying");
+            }
+        }
+        Ok::<_, Failure>(())
+    });
+    Ok(())
+}
+
+/// Supplies what the machine's network lacks, and warns of each overlap that is not among those `told`.
+fn reconcile(flags: &Flags, told: &mut Vec<String>) -> Result<(), Failure> {
+    let host = ranges::networks(flags)?;
+    let conflicts = ranges::conflicts(ranges::of(flags), &host);
+    for conflict in conflicts.iter().filter(|conflict| !told.contains(conflict)) {
+        tracing::warn!("{conflict}: a pod or Service there hides the neighbour with the same address");
+    }
+    *told = conflicts;
+    if runs_pods(flags) {
+        fallbacks(flags, &host).apply()?;
+    }
+    Ok(())
+}
+
+fn fallbacks(flags: &Flags, host: &HostNetwork) -> Fallbacks {
+    let (mut wanted, node_ip) = (Fallbacks::default(), flags.node_ip());
+    wanted.address = node_ip == Fallbacks::ADDRESS;
+    if !host.has_default_route && (wanted.address || host.has(node_ip)) {
+        wanted.routes = vec![(flags.service_cidr, node_ip), (flags.load_balancer_cidr, node_ip)];
+    }
+    wanted
+}
+
+/// The machine's networks within the ranges that the service proxy guards, as they change.
+pub(in crate::cli::cluster) fn spared(flags: &Flags) -> watch::Receiver<Vec<IpNet>> {
+    machine::networks_within(vec![flags.service_cidr, flags.load_balancer_cidr])
+}
+
+/// Waits until the machine has lost the node's address and has another; why the node has to start again, since certificates, listeners and
+/// endpoints all carry the address. A machine that only gains an address, as from a VPN, keeps its node's.
+pub(in crate::cli::cluster) async fn moved(flags: &Flags) -> String {
+    let (own, mut lost) = (flags.node_ip(), None);
+    loop {
+        sleep(POLL).await;
+        let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(own));
+        let Some(new) = (flags.node_ip.is_none() && is_gone()).then(|| best(flags)).filter(|new| *new != own)
+        else {
+            lost = None;
+            continue;
+        };
+        let patience = if new.is_loopback() || new == Fallbacks::ADDRESS { OUTAGE } else { POLL };
+        if lost.get_or_insert_with(Instant::now).elapsed() >= patience {
+            let change = format!("this machine's address has changed from {own} to {new}");
+            let Some(obstacle) = obstacle(flags) else { return change };
+            tracing::warn!("{change}, which the node cannot follow: {obstacle}");
+            return std::future::pending().await;
+        }
+    }
+}
+
+fn obstacle(flags: &Flags) -> Option<&'static str> {
+    match Seat::read(&flags.data_dir) {
+        Ok(Some(_)) => Some("the other machines of the control plane know it by the old one"),
+        _ => (flags.store == Store::Memory).then_some("a store in memory does not outlive a restart"),
+    }
+}

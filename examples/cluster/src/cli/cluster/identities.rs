@@ -1,0 +1,104 @@
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::path::Path;
+
+use kube_api::pki::{Identity, Pki, Subject};
+use kube_api::serve::FrontProxies;
+use kube_ctrl::certificates::Authority;
+
+use super::Flags;
+use super::control_plane::nth;
+use crate::cli::{Failure, client, kubeconfig, machine, reach};
+
+/// The parts that reach the API server with a kubeconfig, by file name and user.
+const CLIENTS: [(&str, &str); 3] = [
+    ("controller-manager", "system:kube-controller-manager"),
+    ("scheduler", "system:kube-scheduler"),
+    ("kube-proxy", "system:kube-proxy"),
+];
+
+pub(super) fn open(flags: &Flags) -> Result<Pki, Failure> {
+    Ok(Pki::open(flags.data_dir.join("pki"), jiff::Timestamp::now())?)
+}
+
+/// What signs the certificates that are asked for through the API; nothing without the authority's key.
+pub(super) fn signer(pki: &Pki) -> Result<Option<Authority>, Failure> {
+    match std::fs::read_to_string(pki.dir().join("ca.key")) {
+        Ok(key) => Ok(Some(Authority::new(pki.ca_pem(), &key)?)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// What the API server serves with.
+pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> {
+    let host = machine::host_name();
+    let names = [
+        "kubernetes",
+        "kubernetes.default",
+        "kubernetes.default.svc",
+        "kubernetes.default.svc.cluster.local",
+        "localhost",
+        &host,
+    ];
+    let service_ip = nth(flags.service_cidr, 1).ok_or("the service range has no addresses")?;
+    let ips = [flags.advertise_address(), flags.node_ip(), IpAddr::from([127, 0, 0, 1]), service_ip];
+    Ok(pki.server("apiserver", "kube-apiserver", &names, &ips)?)
+}
+
+/// What the API server shows to node agents.
+pub(super) fn kubelet_client(pki: &Pki) -> Result<Identity, Failure> {
+    let subject = Subject::new("kube-apiserver-kubelet-client").organization("system:masters");
+    Ok(pki.client("apiserver-kubelet-client", &subject)?)
+}
+
+/// The common name of the API server as a client of aggregated ones.
+pub(super) const FRONT_PROXY: &str = "front-proxy-client";
+
+/// The authority of front proxies, which makes nobody a user, and what the API server shows to aggregated ones.
+pub(super) fn front_proxy(pki: &Pki) -> Result<(FrontProxies, Identity), Failure> {
+    let front = Pki::open(pki.dir().join("front-proxy"), jiff::Timestamp::now())?;
+    let proxies = FrontProxies::new(front.ca_pem(), pki.ca_pem())?;
+    Ok((proxies, front.client(FRONT_PROXY, &Subject::new(FRONT_PROXY))?))
+}
+
+/// What the node's agent serves with.
+pub(super) fn kubelet_serving(pki: &Pki, node: &str, ip: IpAddr) -> Result<Identity, Failure> {
+    Ok(pki.server("kubelet", &format!("system:node:{node}"), &[node], &[ip])?)
+}
+
+/// Writes the administrator's kubeconfig.
+pub(super) fn write_admin(flags: &Flags, pki: &Pki) -> Result<(), Failure> {
+    write(flags, pki, "admin", &admin(), &flags.kubeconfig())
+}
+
+/// The administrator as a client of any of the cluster's API servers.
+pub(super) async fn admin_of(flags: &Flags, server: &str) -> Result<kube::Client, Failure> {
+    let pki = open(flags)?;
+    let text = kube_api::pki::kubeconfig(server, pki.ca_pem(), &pki.client("admin", &admin())?, "admin");
+    Ok(reach::client(client::config(kube::config::Kubeconfig::from_yaml(&text)?).await?)?)
+}
+
+fn admin() -> Subject {
+    Subject::new("kubernetes-admin").organization("system:masters")
+}
+
+/// Writes everything that the roles as separate processes start with.
+pub(super) fn write_all(flags: &Flags) -> Result<(), Failure> {
+    let pki = open(flags)?;
+    let node = machine::host_name();
+    api_server(flags, &pki)?;
+    kubelet_client(&pki)?;
+    front_proxy(&pki)?;
+    kubelet_serving(&pki, &node, flags.node_ip())?;
+    write_admin(flags, &pki)?;
+    for (file, user) in CLIENTS {
+        write(flags, &pki, file, &Subject::new(user), &flags.data_dir.join(format!("{file}.kubeconfig")))?;
+    }
+    let kubelet = Subject::new(format!("system:node:{node}")).organization("system:nodes");
+    write(flags, &pki, "kubelet-client", &kubelet, &flags.data_dir.join("kubelet.kubeconfig"))
+}
+
+fn write(flags: &Flags, pki: &Pki, name: &str, subject: &Subject, path: &Path) -> Result<(), Failure> {
+    kubeconfig::add(path, &flags.kubeconfigs_server(), pki.ca_pem(), &pki.client(name, subject)?, name)
+}

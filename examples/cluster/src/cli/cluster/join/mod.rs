@@ -1,0 +1,143 @@
+//! Further machines: what a cluster tells them, how they become its nodes, and how they leave.
+//!
+//! The objects have the names that kubeadm gives them, so that a stock kubelet finds the same. The joined machine runs what the first one does for
+//! itself as a node, each part under the node's own name.
+
+mod discover;
+mod drain;
+mod joined;
+mod leave;
+mod node;
+mod publish;
+mod resign;
+mod servers;
+mod settings;
+mod token;
+
+use std::path::Path;
+
+use tokio_util::sync::CancellationToken;
+
+use super::command::JoinFlags;
+use super::group::{self, Keys, Seat};
+use super::lifecycle::{self, start_again};
+use super::{Flags, Parts, host, metrics, statics};
+use crate::cli::Failure;
+use crate::cli::progress::Progress;
+use crate::cli::state_dir::StateDir;
+use joined::Joined;
+pub(super) use leave::leave;
+pub(super) use publish::{APPROVER, announce, publish};
+pub(super) use settings::published_ranges;
+pub(super) use token::TokenCommand;
+
+/// Makes this machine a node, and runs that node until `shutdown`.
+pub(super) async fn run(flags: JoinFlags, shutdown: CancellationToken) -> Result<(), Failure> {
+    let dir = flags.data_dir.clone();
+    if dir.join("pki/ca.key").exists() && Joined::read(&dir)?.is_none() {
+        return Err(format!(
+            "{} belongs to a cluster of this machine's own: name another folder with --data-dir",
+            dir.display()
+        )
+        .into());
+    }
+    let _ours = StateDir::open(&dir)?;
+    let start = async |parts: &mut Parts, progress: &mut Progress| start(&flags, parts, progress).await;
+    let farewell = "stopping; containers go on, and `cluster join` with the same --data-dir adopts them";
+    lifecycle::live(shutdown, start, |_| farewell.to_owned()).await
+}
+
+async fn start(flags: &JoinFlags, parts: &mut Parts, progress: &mut Progress) -> Result<Flags, Failure> {
+    let joined = match Joined::read(&flags.data_dir)? {
+        Some(joined) => discover::again(joined, flags).await?,
+        None => discover::discover(flags).await?,
+    };
+    match flags.control_plane || Seat::read(&flags.data_dir)?.is_some() {
+        true => with_control_plane(&joined, flags, parts, progress).await?,
+        false => as_node(joined.clone(), flags, parts, progress).await?,
+    }
+    progress.say(&format!(
+        "\n  This machine is the node {} of {}.\n\n  Ctrl-C stops its agent; its containers go on, and `cluster join` adopts them. `cluster leave` takes it out.",
+        joined.node_name, joined.server,
+    ));
+    joined.flags(&flags.data_dir)
+}
+
+async fn as_node(
+    mut joined: Joined,
+    flags: &JoinFlags,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let (dir, servers) = (&flags.data_dir, joined.servers().await?);
+    let identity = discover::identity(&joined, flags, &servers).await?;
+    joined.settings = discover::settings(&joined, &identity.client()).await;
+    joined.write(dir)?;
+    forget_token(flags);
+    host::start(&joined.flags(dir)?, parts, progress).await?;
+    progress.ready("cluster", &joined.server);
+    progress.ready("identity", &format!("system:node:{}", joined.node_name));
+    let following = node::follow_servers(joined.clone(), dir.clone(), servers, identity.client());
+    let shutdown = parts.shutdown.clone();
+    parts.spawn("API servers", async move {
+        shutdown.run_until_cancelled(following).await;
+        Ok::<_, Failure>(())
+    });
+    node::start(&joined, dir, identity, parts, progress).await
+}
+
+/// With the cluster's keys the machine signs its own certificates, and starts as the first one does.
+async fn with_control_plane(
+    joined: &Joined,
+    flags: &JoinFlags,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let (dir, own) = (&flags.data_dir, joined.flags(&flags.data_dir)?);
+    if let (None, Some(token), Some(key)) = (Seat::read(dir)?, &flags.token, &flags.certificate_key) {
+        let newcomer = discover::newcomer(&joined.server, &joined.ca, token).await?;
+        let (keys, seat) = Keys::download(&newcomer, key, &joined.node_name, &own).await?;
+        // Keys alone would look like a cluster of its own, and a seat without keys would make new ones.
+        joined.write(dir)?;
+        keys.write(dir)?;
+        seat.write(dir)?;
+    }
+    let own = group::seated(own)?;
+    joined.write(dir)?;
+    forget_token(flags);
+    host::start(&own, parts, progress).await?;
+    let control_plane = statics::start(&own, parts, progress).await?;
+    metrics::start(&own, &control_plane, parts, progress).await?;
+    progress.say(&format!("\n  export KUBECONFIG={}", own.kubeconfig().display()));
+    Ok(())
+}
+
+/// Everybody on the machine, and pods that see its processes, can read what this one was started with, and a token may be good for longer than it
+/// takes to join: the same process goes on without it, from what is written down.
+fn forget_token(flags: &JoinFlags) {
+    // Otherwise nobody has typed it.
+    if flags.token.is_none() || std::env::args_os().nth(1).is_none_or(|first| first != "join") {
+        return;
+    }
+    let error = start_again(["join".into(), "--data-dir".into(), flags.data_dir.clone().into()]);
+    tracing::warn!(%error, "the token stays among the arguments of this process");
+}
+
+/// The flags of the node in this folder, if it has joined a cluster.
+pub(super) fn flags_of(dir: &Path) -> Result<Option<Flags>, Failure> {
+    Joined::read(dir)?.map(|joined| joined.flags(dir)).transpose()
+}
+
+/// Keeps a machine that has joined a cluster from starting one of its own in the same folder.
+pub(super) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
+    match Joined::read(dir)? {
+        None => Ok(()),
+        Some(joined) => Err(format!(
+            "{} belongs to the node {} of {}: `cluster join` runs it, `cluster leave` ends that",
+            dir.display(),
+            joined.node_name,
+            joined.server
+        )
+        .into()),
+    }
+}

@@ -1,0 +1,108 @@
+//! The parts of a node on a machine that has joined.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube_ctrl_informer::{Known, Source, seed_for};
+use kube_node::identity::{ClientIdentity, ServingIdentity};
+use kube_node::{Agent, Clock, Files};
+
+use super::discover;
+use super::joined::Joined;
+use super::servers::Servers;
+use crate::cli::Failure;
+use crate::cli::cluster::control_plane::until;
+use crate::cli::cluster::node::{Clients, agent_config, around};
+use crate::cli::cluster::{Parts, Runtime, dns, host};
+use crate::cli::node_role::serve_kubelet_as;
+use crate::cli::progress::Progress;
+
+/// Between two looks at the API server in use.
+const LOOK: Duration = Duration::from_secs(3);
+/// So many API servers are remembered.
+const REMEMBERED: usize = 16;
+
+/// Starts them all under the node's identity, which is renewed from now on.
+pub(super) async fn start(
+    joined: &Joined,
+    dir: &Path,
+    identity: ClientIdentity,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let (flags, client, name) = (joined.flags(dir)?, identity.client(), joined.node_name.as_str());
+    let shutdown = parts.shutdown.clone();
+    parts.spawn("identity", async move {
+        identity.run(shutdown).await;
+        Ok::<_, Failure>(())
+    });
+    let clients = Clients { services: client.clone(), policies: client.clone() };
+    let (runtime, others) = around(&flags, clients, name, parts, progress).await?;
+    let mut config = agent_config(dir, name, joined.node_ip());
+    if joined.node_ip().is_ipv4() {
+        dns::serve(&flags, name, client.clone(), others, parts).await?;
+        config.labels.extend([dns::label()]);
+    }
+    config.credential_providers = flags.images.credential_providers()?;
+    host::configure(&mut config, &flags)?;
+    config.cluster_dns.clone_from(&joined.settings.dns);
+    config.cluster_domain.clone_from(&joined.settings.domain);
+    if flags.runtime() == Runtime::Fake {
+        config.files = Files::Skip;
+    }
+    let agent = Agent::new(client.clone(), runtime, Vec::new(), Clock::system(), config)?;
+    let agent = host::with_graceful_shutdown(agent, &flags);
+    serve(joined, dir, &agent, client, parts).await?;
+    let (ready, shutdown) = (agent.ready(), parts.shutdown.clone());
+    parts.spawn("kubelet", async move {
+        agent.run(shutdown).await;
+        Ok::<_, Failure>(())
+    });
+    until(ready).await?;
+    progress.ready("kubelet", &format!("node {name} is Ready"));
+    Ok(())
+}
+
+/// Keeps the node with an API server that works, and writes down which there are.
+pub(super) async fn follow_servers(mut joined: Joined, dir: PathBuf, servers: Servers, client: kube::Client) {
+    let slices = Source::all::<EndpointSlice>(client, seed_for(&joined.node_name));
+    let mut known = Known::of(slices.fields("metadata.namespace=default,metadata.name=kubernetes"), urls);
+    loop {
+        if let Ok(slices) = tokio::time::timeout(LOOK, known.changed(None)).await {
+            let now: Vec<_> = slices.values().flatten().cloned().collect();
+            // When all are switched off one by one, the last to go need not be the first to come back.
+            let earlier = joined.others.iter().filter(|url| !now.contains(url));
+            joined.others = now.iter().chain(earlier).take(REMEMBERED).cloned().collect();
+            if let Err(error) = joined.write(&dir) {
+                tracing::warn!(%error, "cannot write down the API servers");
+            }
+        }
+        servers.look(&joined.others).await;
+    }
+}
+
+fn urls(slice: &EndpointSlice) -> Option<Vec<String>> {
+    let port = u16::try_from(slice.ports.as_ref()?.first()?.port?).ok()?;
+    let addresses = slice.endpoints.iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
+    Some(addresses.map(|address| format!("https://{}", SocketAddr::new(address, port))).collect())
+}
+
+/// Serves logs, commands and ports to the API server, with a certificate that is asked for and renewed.
+async fn serve(
+    joined: &Joined,
+    dir: &Path,
+    agent: &Agent,
+    client: kube::Client,
+    parts: &mut Parts,
+) -> Result<(), Failure> {
+    let serving = ServingIdentity::open(&discover::config(joined, dir))?;
+    let (port, shutdown) = (joined.flags(dir)?.kubelet_port, parts.shutdown.clone());
+    let served = serve_kubelet_as(agent, &serving, &joined.ca, port, shutdown.clone()).await?;
+    parts.spawn("kubelet server", async move {
+        tokio::join!(served, serving.run(client, shutdown));
+        Ok::<_, Failure>(())
+    });
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! Takes a machine out of the control plane, be it the first one.
+
+use clap::Parser;
+
+use super::joined::Joined;
+use super::leave::{unless_forced, vacate};
+use crate::cli::Failure;
+use crate::cli::cluster::command::LeaveFlags;
+use crate::cli::cluster::group::{self, Members, Seat};
+use crate::cli::cluster::statics::{self, ROLES};
+use crate::cli::cluster::{Flags, clean, identities, record};
+use crate::cli::progress::Progress;
+
+/// What is the cluster's, or lets somebody into it.
+const ENTRUSTED: [&str; 8] = [
+    "store",
+    "pki",
+    "kubelet/pki",
+    "admin.kubeconfig",
+    "controller-manager.kubeconfig",
+    "scheduler.kubeconfig",
+    "kube-proxy.kubeconfig",
+    "kubelet.kubeconfig",
+];
+
+/// Leaves as a node and as a member of the store; an API server that stays.
+pub(super) async fn resign(
+    flags: &LeaveFlags,
+    seat: &Seat,
+    joined: Option<Joined>,
+) -> Result<String, Failure> {
+    let (own, members) = (own_flags(flags, joined)?, Members::new(&flags.data_dir, seat)?);
+    let successor = unless_forced(flags, &own.server(), members.successor().await)?;
+    let server = seat.server(successor.unwrap_or(seat.address));
+    let admin = identities::admin_of(&own, &server).await?;
+    let _ours = vacate(flags, &seat.node, &server, successor.map(|_| admin)).await?;
+    // While they have a store they give back their leases, and the API server leaves its Service.
+    statics::retire(&own, &ROLES[1..]).await?;
+    let removed = match successor {
+        Some(successor) => unless_forced(flags, &server, members.remove(successor).await)?,
+        None => None,
+    };
+    clean::clean(&own).await?;
+    if removed.is_none() {
+        put_aside(&own)?;
+    }
+    give_back(&own)?;
+    Ok(server)
+}
+
+fn own_flags(flags: &LeaveFlags, joined: Option<Joined>) -> Result<Flags, Failure> {
+    group::seated(match joined {
+        Some(joined) => joined.flags(&flags.data_dir)?,
+        None => Flags { data_dir: flags.data_dir.clone(), ..Flags::try_parse_from(["cluster"])? },
+    })
+}
+
+/// It may be the last copy.
+fn put_aside(flags: &Flags) -> Result<(), Failure> {
+    let aside = tempfile::Builder::new().prefix("left-").tempdir_in(&flags.data_dir)?.keep();
+    for folder in ["store", "pki"].into_iter().filter(|folder| flags.data_dir.join(folder).exists()) {
+        std::fs::rename(flags.data_dir.join(folder), aside.join(folder))?;
+    }
+    let aside = aside.display();
+    Progress::new().say(&format!(
+        "  it is a member of the store until `etcdctl member remove`; its copy and the keys are in {aside}"
+    ));
+    Ok(())
+}
+
+fn give_back(flags: &Flags) -> Result<(), Failure> {
+    let dir = &flags.data_dir;
+    let manifests = ROLES.iter().flat_map(|role| ["yaml", "yaml.old"].map(|end| format!("{role}.{end}")));
+    let manifests = manifests.map(|file| flags.manifests().join(file));
+    manifests.chain(ENTRUSTED.map(|file| dir.join(file))).try_for_each(|path| record::remove(&path))?;
+    Seat::forget(dir)?;
+    Joined::forget(dir)
+}

@@ -1,0 +1,119 @@
+//! Settings of every node's kubelet. The first machine is told them, and the others read them from the ConfigMap `kubelet-config`.
+
+use std::time::Duration;
+
+use clap::Args;
+use kube_node::{EvictionHard, Settings};
+use serde_json::{Map, Value, json};
+
+use crate::cli::Failure;
+
+/// The fields of a `KubeletConfiguration` that these flags stand for.
+const FIELDS: [&str; 6] = [
+    "evictionHard",
+    "imageGCHighThresholdPercent",
+    "imageGCLowThresholdPercent",
+    "shutdownGracePeriod",
+    "shutdownGracePeriodCriticalPods",
+    "systemReserved",
+];
+
+/// Settings of the kubelets of all machines.
+#[derive(Args, Clone, Debug)]
+#[non_exhaustive]
+pub struct KubeletFlags {
+    /// Thresholds below which a node evicts pods; signals that are left out have none.
+    #[arg(
+        long,
+        default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%",
+        value_name = "THRESHOLDS"
+    )]
+    pub eviction_hard: EvictionHard,
+    /// How full the disk may get, in percent, before unused images are removed; 100 for never.
+    #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(6..=100), value_name = "PERCENT")]
+    pub image_gc_high_threshold: u8,
+    /// How long a machine with systemd waits for its pods when it shuts down; the last third is for critical pods. 0s for not at all.
+    #[arg(long, default_value = "30s", value_parser = duration, value_name = "TIME")]
+    pub shutdown_grace_period: Duration,
+    /// What each node keeps from pods for the machine itself, as cpu=500m,memory=1Gi.
+    #[arg(long, value_delimiter = ',', value_parser = pair, value_name = "RESOURCES")]
+    pub system_reserved: Vec<(String, String)>,
+    /// What the cluster that this machine has joined says instead.
+    #[arg(skip)]
+    pub(super) inherited: Map<String, Value>,
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    let time = text.parse::<jiff::SignedDuration>().ok().and_then(|time| time.try_into().ok());
+    time.ok_or_else(|| "expected a time such as 30s or 2m".to_owned())
+}
+
+fn pair(text: &str) -> Result<(String, String), String> {
+    let (resource, amount) = text.split_once('=').ok_or("expected RESOURCE=QUANTITY")?;
+    Ok((resource.to_owned(), amount.to_owned()))
+}
+
+impl KubeletFlags {
+    /// As fields of a `KubeletConfiguration`.
+    pub(super) fn fields(&self) -> Map<String, Value> {
+        let (high, grace) = (self.image_gc_high_threshold, self.shutdown_grace_period.as_secs());
+        let reserved =
+            self.system_reserved.iter().map(|(resource, amount)| (resource.clone(), json!(amount)));
+        let values = [
+            json!(self.eviction_hard.by_signal()),
+            json!(high),
+            json!(high.saturating_sub(5)),
+            json!(format!("{grace}s")),
+            json!(format!("{}s", grace / 3)),
+            Value::Object(reserved.collect()),
+        ];
+        FIELDS.map(String::from).into_iter().zip(values).chain(self.inherited.clone()).collect()
+    }
+
+    /// Those fields of a whole `KubeletConfiguration`.
+    pub(super) fn fields_of(document: &Value) -> Map<String, Value> {
+        FIELDS.into_iter().filter_map(|name| Some((name.to_owned(), document.get(name)?.clone()))).collect()
+    }
+
+    /// Tells an agent.
+    pub(super) fn apply(&self, config: &mut kube_node::Config) -> Result<(), Failure> {
+        let mut document = Value::Object(self.fields());
+        (document["apiVersion"], document["kind"]) =
+            (json!("kubelet.config.k8s.io/v1beta1"), json!("KubeletConfiguration"));
+        let read = Settings::from_yaml(&document.to_string())?.agent;
+        (config.eviction_hard, config.reserved) = (read.eviction_hard, read.reserved);
+        config.image_gc_high_percent = read.image_gc_high_percent;
+        config.image_gc_low_percent = read.image_gc_low_percent;
+        config.shutdown_grace = read.shutdown_grace;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::cli::cluster::Flags;
+
+    fn config(flags: &KubeletFlags) -> kube_node::Config {
+        let mut config = kube_node::Config::default();
+        flags.apply(&mut config).unwrap();
+        config
+    }
+
+    #[test]
+    fn the_thresholds_are_upstreams_and_a_machine_that_joins_gets_the_first_ones() {
+        let mut own = Flags::parse_from(["cluster"]).kubelet;
+        assert_eq!(
+            (config(&own).eviction_hard, config(&own).image_gc_high_percent),
+            (EvictionHard::default(), 85)
+        );
+        let line = "cluster --eviction-hard nodefs.available<1Gi --system-reserved cpu=1,memory=1Gi --shutdown-grace-period 0s";
+        own.inherited =
+            KubeletFlags::fields_of(&Value::Object(Flags::parse_from(line.split(' ')).kubelet.fields()));
+        let joined = config(&own);
+        assert_eq!(joined.eviction_hard, "nodefs.available<1Gi".parse().unwrap());
+        assert!(joined.shutdown_grace.is_none() && joined.reserved.cpu_millis == 1000);
+    }
+}

@@ -1,0 +1,84 @@
+//! The life of a cluster's or a node's process: its parts start, run, and end or start again.
+
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
+
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::{Flags, group, host};
+use crate::cli::progress::Progress;
+use crate::cli::{Failure, reach, systemd};
+
+/// The parts that run, and how to end them.
+pub(super) struct Parts {
+    tasks: JoinSet<Result<(), Failure>>,
+    pub(super) shutdown: CancellationToken,
+}
+
+impl Parts {
+    /// Runs a part until the shutdown. One that fails ends the cluster, with `name` in the reason.
+    pub(super) fn spawn<E: Into<Failure>>(
+        &mut self,
+        name: &'static str,
+        part: impl Future<Output = Result<(), E>> + Send + 'static,
+    ) {
+        self.tasks.spawn(async move {
+            part.await.map_err(|error| format!("{name}: {}", reach::explained(&*error.into())).into())
+        });
+    }
+
+    /// Waits for the shutdown, or for the first part that fails.
+    async fn run(&mut self) -> Result<(), Failure> {
+        loop {
+            tokio::select! {
+                () = self.shutdown.cancelled() => return Ok(()),
+                ended = self.tasks.join_next() => match ended {
+                    Some(Ok(Ok(()))) => {}
+                    Some(Ok(Err(error))) => return Err(error),
+                    Some(Err(panic)) => return Err(panic.into()),
+                    None => return Ok(()),
+                },
+            }
+        }
+    }
+
+    /// Ends every part and waits for each.
+    async fn stop(mut self) {
+        self.shutdown.cancel();
+        while self.tasks.join_next().await.is_some() {}
+    }
+}
+
+/// Starts the parts and runs them until `shutdown`. `start` returns the flags that are in force; `farewell` is said of them at a good end.
+pub(super) async fn live(
+    shutdown: CancellationToken,
+    start: impl AsyncFnOnce(&mut Parts, &mut Progress) -> Result<Flags, Failure>,
+    farewell: impl FnOnce(&Flags) -> String,
+) -> Result<(), Failure> {
+    let mut progress = Progress::new();
+    let mut parts = Parts { tasks: JoinSet::new(), shutdown: shutdown.child_token() };
+    let lived = async {
+        let flags = shutdown.run_until_cancelled(start(&mut parts, &mut progress)).await;
+        let flags = flags.ok_or("interrupted while starting")??;
+        systemd::notify("READY=1");
+        tokio::select! {
+            ended = parts.run() => ended.map(|()| progress.say(&farewell(&flags))).map(|()| None),
+            asked = group::asked(&flags) => asked.map(|()| Some("this is one of several machines of the control plane now".to_owned())),
+            change = host::moved(&flags) => Ok(Some(change)),
+        }
+    };
+    let restart = lived.await;
+    parts.stop().await;
+    let Some(reason) = restart?.filter(|_| !shutdown.is_cancelled()) else { return Ok(()) };
+    progress.say(&format!("starting again: {reason}"));
+    Err(format!("{}: start it again by hand", start_again(std::env::args_os().skip(1))).into())
+}
+
+/// Replaces this process by the same program with these arguments; why that did not work.
+pub(super) fn start_again(arguments: impl IntoIterator<Item = OsString>) -> std::io::Error {
+    let name = std::env::args_os().next().unwrap_or_default();
+    // Its file may have been replaced since.
+    let program = std::env::current_exe().ok().filter(|program| program.exists());
+    std::process::Command::new(program.unwrap_or_else(|| (&name).into())).arg0(name).args(arguments).exec()
+}

@@ -1,0 +1,49 @@
+//! The ways to the pods of other machines.
+
+use std::net::IpAddr;
+
+use kube::Client;
+use kube_node::network::mesh::{Mesh, MeshConfig, Router};
+use tokio::sync::watch;
+
+use super::control_plane::until;
+use super::{Flags, Parts, Runtime};
+use crate::cli::progress::Progress;
+use crate::cli::{Failure, machine};
+
+/// Settings for this machine's part, whatever its node is called.
+pub(super) fn config(flags: &Flags, node: &str) -> MeshConfig {
+    let mut config = MeshConfig::new(node);
+    (config.mode, config.cluster_cidrs) = (flags.pod_network, vec![flags.cluster_cidr]);
+    config.masquerade = matches!(flags.runtime(), Runtime::Cri(_));
+    config
+}
+
+/// The largest packet of pods here.
+pub(super) fn mtu(flags: &Flags) -> Result<u32, Failure> {
+    Ok(Router::new(config(flags, ""))?.pod_mtu(flags.node_ip())?)
+}
+
+/// Keeps the ways to the pods of all other machines; their addresses. `client` has to see all nodes, as a service proxy does. Where pods are simulated or
+/// the user is not root there is nothing to do, and there are no others.
+pub(super) async fn start(
+    flags: &Flags,
+    client: Client,
+    node: &str,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<watch::Receiver<Vec<IpAddr>>, Failure> {
+    if !machine::is_root() || flags.runtime() == Runtime::Fake {
+        return Ok(watch::channel(Vec::new()).1);
+    }
+    let mesh = Mesh::new(client, config(flags, node))?;
+    let (ready, others) = (mesh.ready(), mesh.others());
+    crate::cli::reach::proxy::bypass(
+        [flags.cluster_cidr, flags.service_cidr, flags.load_balancer_cidr],
+        mesh.others(),
+    );
+    parts.spawn("pod network", mesh.run(parts.shutdown.clone()));
+    until(ready).await?;
+    progress.ready("pod network", &format!("routes to other machines: {}", flags.pod_network));
+    Ok(others)
+}

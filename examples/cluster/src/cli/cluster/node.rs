@@ -1,0 +1,267 @@
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::Client;
+use kube_netproxy::policy::{Enforcer, EnforcerConfig, Gate};
+use kube_netproxy::{Dataplane, HealthPorts, Nftables, Proxy, Userspace, UserspaceConfig};
+use kube_node::runtime::fake::FakeRuntime;
+use kube_node::seam::{NetworkPlugin, Runtime as Seam, SandboxFilter};
+use kube_node::{Agent, Clock, Files};
+use tokio::sync::watch;
+
+use super::control_plane::{ControlPlane, until};
+use super::server::Server;
+use super::{Flags, Parts, Runtime, dns, host, hosted, identities, mesh};
+use crate::Node;
+use crate::cli::gated_network::GatedNetwork;
+use crate::cli::node_role::{open_cri, pod_network_with, serve_kubelet};
+use crate::cli::progress::Progress;
+use crate::cli::{Failure, demo_image, machine, rights, volumes};
+
+/// Rules of Services that wait for so long to be applied are a reason for load balancers to send traffic elsewhere; upstream's value.
+const HEALTH_PATIENCE: Duration = Duration::from_secs(60);
+
+pub(super) async fn start(
+    flags: &Flags,
+    control_plane: &ControlPlane,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let node = machine::host_name();
+    let clients = Clients {
+        services: control_plane.client("system:kube-proxy", &[]),
+        policies: control_plane.accounts()(rights::POLICIES),
+    };
+    let (runtime, others) = around(flags, clients, &node, parts, progress).await?;
+    let runtime = hosted::host(runtime, flags);
+    let dns_address = dns::start(flags, control_plane, others, parts, progress).await?;
+    let mut config = first_config(flags, &node, dns_address)?;
+    if flags.runtime() == Runtime::Fake {
+        config.files = Files::Skip;
+    }
+    run_agent(flags, control_plane, runtime, config, parts).await?;
+    progress.ready("kubelet", &format!("node {node} is Ready"));
+    for n in 0..flags.nodes {
+        let Server::Inside(cluster) = &control_plane.api else { break };
+        let mut config = agent_config(&flags.data_dir, &format!("fake-{n}"), IpAddr::from([192, 0, 2, 1]));
+        (config.files, config.seed, config.labels) = (Files::Skip, n as u64 + 1, has_folders());
+        cluster
+            .add_node(Node::with_config(Arc::new(FakeRuntime::new(Clock::system(), Vec::new())), config))
+            .await?;
+    }
+    if flags.nodes > 0 {
+        progress.ready("fake nodes", &format!("{} simulated nodes are Ready", flags.nodes));
+    }
+    Ok(())
+}
+
+/// What the agent of the cluster's first machine is told.
+pub(super) fn first_config(
+    flags: &Flags,
+    node: &str,
+    dns_address: Option<IpAddr>,
+) -> Result<kube_node::Config, Failure> {
+    let mut config = agent_config(&flags.data_dir, node, flags.node_ip());
+    config.credential_providers = flags.images.credential_providers()?;
+    host::configure(&mut config, flags)?;
+    config.labels = has_folders();
+    config.labels.extend(dns_address.map(|_| dns::label()));
+    config.cluster_dns = dns_address.into_iter().collect();
+    std::fs::create_dir_all(flags.manifests())?;
+    config.static_pod_path = Some(flags.manifests());
+    Ok(config)
+}
+
+/// Claims of pods on this machine's nodes get folders.
+fn has_folders() -> BTreeMap<String, String> {
+    BTreeMap::from([volumes::FOLDERS].map(|(key, value)| (key.into(), value.into())))
+}
+
+/// As whom the parts of a node ask the API server.
+pub(super) struct Clients {
+    pub(super) services: Client,
+    pub(super) policies: Client,
+}
+
+/// What there is around the agent of every node, the first one's and those of machines that have joined: Services, network policies, the ways to
+/// the pods of other nodes, containers. With the latter come the addresses of the other machines.
+pub(super) async fn around(
+    flags: &Flags,
+    clients: Clients,
+    node: &str,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<(Arc<dyn Seam>, watch::Receiver<Vec<IpAddr>>), Failure> {
+    // Before any pod: what a pod sends to a Service that no rule knows would leave the machine.
+    proxy(flags, clients.services.clone(), node, parts, progress).await?;
+    let gate = policies(flags, clients.policies, node, parts, progress).await?;
+    let others = mesh::start(flags, clients.services, node, parts, progress).await?;
+    Ok((open_runtime(flags, gate, parts, progress).await?, others))
+}
+
+/// Keeps network policies in force where this cluster makes the pod network; what new pods wait at.
+async fn policies(
+    flags: &Flags,
+    client: Client,
+    node: &str,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<Option<Gate>, Failure> {
+    let Some((gate, ready)) = enforce(flags, client, node, parts)? else { return Ok(None) };
+    until(ready).await?;
+    progress.ready("network policies", "nftables");
+    Ok(Some(gate))
+}
+
+/// Begins to keep network policies in force; what new pods wait at, and whether it opens.
+pub(super) fn enforce(
+    flags: &Flags,
+    client: Client,
+    node: &str,
+    parts: &mut Parts,
+) -> Result<Option<(Gate, watch::Receiver<bool>)>, Failure> {
+    if !machine::is_root() || flags.runtime() == Runtime::Fake {
+        return Ok(None);
+    }
+    let dataplane = Arc::new(Nftables::new(kube_netproxy::Config::default())?);
+    let config = EnforcerConfig { node_name: node.into(), ..EnforcerConfig::default() };
+    let enforcer = Enforcer::new(client, dataplane, config);
+    let (gate, ready) = (enforcer.gate(), enforcer.ready());
+    parts.spawn("network policies", enforcer.run(parts.shutdown.clone()));
+    Ok(Some((gate, ready)))
+}
+
+pub(super) async fn open_runtime(
+    flags: &Flags,
+    gate: Option<Gate>,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<Arc<dyn Seam>, Failure> {
+    Ok(match flags.runtime() {
+        Runtime::Embedded => {
+            let network =
+                Arc::new(pod_network_with(&flags.data_dir, &[flags.cluster_cidr], mesh::mtu(flags)?)?);
+            let network: Arc<dyn NetworkPlugin> = match gate {
+                Some(gate) => Arc::new(GatedNetwork::new(network, gate)),
+                None => network,
+            };
+            let (runtime, images) = flags.images.open_embedded(&flags.data_dir, network).await?;
+            serve_images(images, parts);
+            if flags.static_pods {
+                demo_image::build_roles(runtime.image_store()).await?;
+            }
+            let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
+            progress.ready("containers", &format!("embedded runtime, {adopted} pods adopted"));
+            Arc::new(runtime)
+        }
+        Runtime::Fake => {
+            progress.ready("containers", "simulated");
+            Arc::new(FakeRuntime::new(Clock::system(), Vec::new()))
+        }
+        Runtime::Cri(socket) => {
+            let runtime = open_cri(&socket, flags.cgroup_driver).await?;
+            serve_images(flags.images.beside_cri(&flags.data_dir, &runtime)?, parts);
+            let info = runtime.info().await?;
+            progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));
+            if !info.network_ready {
+                progress
+                    .say(&format!("  it has no pod network yet, for which the node waits: {}", info.message));
+            }
+            Arc::new(runtime)
+        }
+    })
+}
+
+fn serve_images(work: impl Future<Output = ()> + Send + 'static, parts: &mut Parts) {
+    let work = parts.shutdown.clone().run_until_cancelled_owned(work);
+    parts.spawn("images", async move {
+        work.await;
+        Ok::<_, Failure>(())
+    });
+}
+
+pub(super) fn agent_config(data_dir: &Path, node: &str, ip: IpAddr) -> kube_node::Config {
+    kube_node::Config {
+        node_name: node.into(),
+        root_dir: data_dir.join("kubelet"),
+        log_dir: data_dir.join("logs"),
+        node_ips: vec![ip],
+        static_pod_validator: Some(crate::cli::pod_validation::validate),
+        ..kube_node::Config::default()
+    }
+}
+
+pub(super) async fn run_agent(
+    flags: &Flags,
+    control_plane: &ControlPlane,
+    runtime: Arc<dyn Seam>,
+    config: kube_node::Config,
+    parts: &mut Parts,
+) -> Result<(), Failure> {
+    let client = control_plane.client(&format!("system:node:{}", config.node_name), &["system:nodes"]);
+    let (name, is_served) = (config.node_name.clone(), config.kubelet_port > 0);
+    let mut agent = Agent::new(client, runtime, Vec::new(), Clock::system(), config)?;
+    if !flags.static_pods {
+        agent = hosted::show(agent, flags)?;
+    }
+    agent = host::with_graceful_shutdown(agent, flags);
+    if is_served {
+        serve_agent(flags, control_plane, &name, &agent, parts).await?;
+    }
+    let (ready, shutdown) = (agent.ready(), parts.shutdown.clone());
+    parts.spawn("kubelet", async move {
+        agent.run(shutdown).await;
+        Ok::<_, Failure>(())
+    });
+    until(ready).await
+}
+
+/// Serves logs, commands and ports to the API server.
+async fn serve_agent(
+    flags: &Flags,
+    control_plane: &ControlPlane,
+    node: &str,
+    agent: &Agent,
+    parts: &mut Parts,
+) -> Result<(), Failure> {
+    let identity = identities::kubelet_serving(&control_plane.pki, node, flags.node_ip())?;
+    let (ca, shutdown) = (control_plane.pki.ca_pem(), parts.shutdown.clone());
+    let served = serve_kubelet(agent, &identity, ca, flags.kubelet_port, shutdown).await?;
+    parts.spawn("kubelet server", async move {
+        served.await;
+        Ok::<_, Failure>(())
+    });
+    Ok(())
+}
+
+pub(super) async fn proxy(
+    flags: &Flags,
+    client: Client,
+    node: &str,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let config = kube_netproxy::Config {
+        node_name: node.into(),
+        node_ips: vec![flags.node_ip()],
+        cluster_cidrs: vec![flags.cluster_cidr],
+        service_cidrs: vec![flags.service_cidr, flags.load_balancer_cidr],
+        ..kube_netproxy::Config::default()
+    };
+    let (dataplane, detail): (Arc<dyn Dataplane>, _) = match machine::is_root() {
+        true => (Arc::new(Nftables::new(config.clone())?), "nftables"),
+        false => (Arc::new(Userspace::new(UserspaceConfig::default())), "userspace"),
+    };
+    let proxy = Proxy::new(client, dataplane, config)
+        .with_node()
+        .sparing(host::spared(flags))
+        .with_health_checks(HealthPorts::new(vec![flags.node_ip()], HEALTH_PATIENCE));
+    let mut status = proxy.status();
+    parts.spawn("kube-proxy", proxy.run(parts.shutdown.clone()));
+    status.wait_for(|status| status.ready).await?;
+    progress.ready("kube-proxy", detail);
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! What a cluster that exists knows of its ranges.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use ipnet::IpNet;
+use kube_store::{Store, StoreExt};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::choice::Ranges;
+use crate::cli::cluster::{join, record};
+use crate::cli::{Failure, machine};
+
+pub(super) const FILE: &str = "ranges.json";
+
+/// The content of that file.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Record {
+    services: IpNet,
+    pods: IpNet,
+    load_balancers: IpNet,
+}
+
+impl From<Ranges> for Record {
+    fn from([services, pods, load_balancers]: Ranges) -> Self {
+        Self { services, pods, load_balancers }
+    }
+}
+
+/// For Services, pods and load balancers.
+#[derive(Debug, Default)]
+pub(super) struct Stored {
+    pub(super) ranges: [Option<IpNet>; 3],
+    /// An address that is in use, where the range was not written down.
+    pub(super) in_use: [Option<IpAddr>; 3],
+}
+
+impl Stored {
+    /// `None` for a cluster that has never run.
+    pub(super) async fn read(dir: &Path, store: Option<&dyn Store>) -> Result<Option<Self>, Failure> {
+        let is_new = match store {
+            Some(store) => store.get("/registry/core/namespaces/default").await?.is_none(),
+            None => dir.join("store").read_dir().map_or(true, |mut entries| entries.next().is_none()),
+        };
+        match (Self::in_folder(dir)?, store) {
+            _ if is_new => Ok(None),
+            (Some(stored), _) => Ok(Some(stored)),
+            (None, Some(store)) => Self::in_store(store).await.map(Some),
+            (None, None) => Ok(Some(Self::in_manifests(&dir.join("manifests")))),
+        }
+    }
+
+    pub(super) fn in_folder(dir: &Path) -> Result<Option<Self>, Failure> {
+        let ranges = |record: Record| [record.services, record.pods, record.load_balancers].map(Some);
+        Ok(record::read(&dir.join(FILE))?.map(|record| Self { ranges: ranges(record), ..Self::default() }))
+    }
+
+    /// Data folders of format versions 1 and 2 have no such file. The API server cannot be asked: it needs the Service range to start.
+    async fn in_store(store: &dyn Store) -> Result<Self, Failure> {
+        let get = async |path: &str| -> Result<Value, Failure> {
+            let found = store.get(format!("/registry/core/{path}")).await?;
+            Ok(found.and_then(|found| serde_json::from_slice(&found.value).ok()).unwrap_or_default())
+        };
+        let service = get("services/default/kubernetes").await?;
+        let node = get(&format!("nodes/{}", machine::host_name())).await?;
+        let address = |text: &Value| text.as_str()?.split('/').next()?.parse().ok();
+        Ok(Self {
+            ranges: join::published_ranges(get("configmaps/kube-system/kubeadm-config").await?),
+            in_use: [address(&service["spec"]["clusterIP"]), address(&node["spec"]["podCIDR"]), None],
+        })
+    }
+
+    fn in_manifests(folder: &Path) -> Self {
+        let range = |role: &str, flag: &str| {
+            let manifest = std::fs::read_to_string(folder.join(role).with_extension("yaml")).ok()?;
+            let (_, value) = manifest.split_once(flag)?;
+            value.split(|c: char| !c.is_ascii_hexdigit() && !".:/".contains(c)).next()?.parse().ok()
+        };
+        let services = range("kube-apiserver", "--service-cluster-ip-range=");
+        Self {
+            ranges: [services, range("kube-controller-manager", "--cluster-cidr="), None],
+            ..Self::default()
+        }
+    }
+}

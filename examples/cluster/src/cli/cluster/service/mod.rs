@@ -1,0 +1,161 @@
+//! `cluster service`: the cluster, or this machine's node, as a unit of systemd.
+
+mod unit;
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use clap::{Parser, Subcommand};
+use tokio::process::Command;
+
+use super::{Flags, join, record};
+use crate::cli::progress::Progress;
+use crate::cli::{Failure, kubeconfig, machine, state_dir, systemd};
+
+const NAME: &str = "cluster.service";
+const UNIT: &str = "/etc/systemd/system/cluster.service";
+/// A build folder is no place to boot from.
+const PROGRAM: &str = "/usr/local/bin/cluster";
+
+#[derive(Subcommand, Debug)]
+pub(super) enum ServiceCommand {
+    /// Copy this program to /usr/local/bin, and run it from a unit of systemd, now and at every boot. On a machine that has joined a cluster the unit
+    /// runs `cluster join`. Run it again to change the flags or to upgrade.
+    Install {
+        /// The flags that `cluster` is to be started with.
+        #[arg(allow_hyphen_values = true, trailing_var_arg = true, value_name = "FLAGS")]
+        flags: Vec<String>,
+    },
+    /// Stop and remove the unit. Containers go on and the state stays; `cluster --clean` ends them.
+    Uninstall,
+}
+
+impl ServiceCommand {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        if !systemd::is_running() {
+            return Err("this machine was not booted by systemd".into());
+        }
+        if !machine::is_root() {
+            return Err("only root can install or remove a unit of systemd".into());
+        }
+        match (self, installed()?) {
+            (Self::Install { flags }, _) => install(flags).await,
+            (Self::Uninstall, Some(_)) => uninstall().await,
+            (Self::Uninstall, None) => Err(format!("{UNIT} does not exist").into()),
+        }
+    }
+}
+
+/// The text of our unit, if it is there.
+fn installed() -> Result<Option<String>, Failure> {
+    match fs::read_to_string(UNIT) {
+        Ok(text) if !text.starts_with(unit::MARK) => {
+            Err(format!("{UNIT} was not written by this program: remove it first").into())
+        }
+        text => Ok(text.ok()),
+    }
+}
+
+async fn install(typed: Vec<String>) -> Result<(), Failure> {
+    let flags = Flags::try_parse_from(["cluster".to_owned()].iter().chain(&typed));
+    let flags =
+        flags.map_err(|error| error.to_string().trim_start_matches("error: ").trim_end().to_owned())?;
+    if flags.clean || flags.certificates_only {
+        return Err("--clean and --certificates-only start nothing".into());
+    }
+    let arguments = arguments(typed, &flags)?;
+    refuse_other_process(&flags.data_dir).await?;
+    copy_program()?;
+    let environment = std::env::vars().filter(|(name, _)| unit::is_passed_on(name));
+    let text = unit::text(PROGRAM, &arguments, &std::env::current_dir()?, &flags.data_dir);
+    write(&format!("{UNIT}.env"), &unit::environment(environment), 0o600)?;
+    write(UNIT, &text, 0o644)?;
+    systemctl(&["daemon-reload"]).await?;
+    systemctl(&["enable", "--quiet", NAME]).await?;
+    if let Err(error) = systemctl(&["restart", NAME]).await {
+        let cause = last_error().await.unwrap_or_else(|| error.to_string());
+        return Err(format!("{NAME} is installed, but does not start: {cause}").into());
+    }
+    let kubeconfig = Some(flags.kubeconfig()).filter(|file| file.exists());
+    let export =
+        kubeconfig.map(|file| format!("\n\n  export KUBECONFIG={}", file.display())).unwrap_or_default();
+    Progress::new()
+        .say(&format!("{NAME} is running, and starts at every boot; its log: journalctl -u cluster{export}"));
+    Ok(())
+}
+
+/// What the unit's program has ended with.
+async fn last_error() -> Option<String> {
+    let log =
+        run("journalctl", &["--unit", NAME, "--since=-1min", "--lines=20", "--output=cat"]).await.ok()?;
+    log.lines().rev().find_map(|line| line.strip_prefix("error: ")).map(str::to_owned)
+}
+
+/// What the unit starts the program with.
+fn arguments(typed: Vec<String>, flags: &Flags) -> Result<Vec<String>, Failure> {
+    if join::refuse_joined(&flags.data_dir).is_ok() {
+        return Ok(typed);
+    }
+    if typed.iter().any(|word| word.starts_with('-') && !word.starts_with("--data-dir")) {
+        return Err(
+            "this machine has joined a cluster, and remembers the flags of `cluster join`: give them there"
+                .into(),
+        );
+    }
+    Ok(vec!["join".to_owned(), "--data-dir".to_owned(), flags.data_dir.display().to_string()])
+}
+
+async fn refuse_other_process(dir: &Path) -> Result<(), Failure> {
+    let Some(holder) = state_dir::holder(dir).map(|pid| pid.as_raw_nonzero().to_string()) else {
+        return Ok(());
+    };
+    match systemctl(&["show", "--property=MainPID", "--value", NAME]).await?.trim() == holder {
+        true => Ok(()),
+        false => {
+            Err(format!("process {holder} uses {}: stop it first; its containers go on", dir.display())
+                .into())
+        }
+    }
+}
+
+/// Whole or not at all, and beside the one that runs.
+fn copy_program() -> Result<(), Failure> {
+    let new = format!("{PROGRAM}.new");
+    let copied = fs::copy("/proc/self/exe", &new).and_then(|_| fs::File::open(&new)?.sync_all());
+    let placed = copied.and_then(|()| fs::rename(&new, PROGRAM)).inspect_err(|_| _ = fs::remove_file(&new));
+    Ok(placed.map_err(|error| format!("{PROGRAM}: {error}"))?)
+}
+
+fn write(path: &str, text: &str, mode: u32) -> Result<(), Failure> {
+    let written = kubeconfig::replace(Path::new(path), text);
+    let written = written.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)));
+    Ok(written.map_err(|error| format!("{path}: {error}"))?)
+}
+
+async fn uninstall() -> Result<(), Failure> {
+    systemctl(&["disable", "--quiet", "--now", NAME]).await?;
+    [UNIT.to_owned(), format!("{UNIT}.env")].iter().try_for_each(|file| record::remove(Path::new(file)))?;
+    systemctl(&["daemon-reload"]).await?;
+    Progress::new().say(&format!("{NAME} is removed; {PROGRAM} and the state stay"));
+    Ok(())
+}
+
+/// Removes the unit if it runs this data folder, whose node has left its cluster.
+pub(super) async fn uninstall_for(dir: &Path) -> Result<(), Failure> {
+    let is_for_it = installed().ok().flatten().is_some_and(|text| unit::is_for(&text, dir));
+    if is_for_it && systemd::is_running() { uninstall().await } else { Ok(()) }
+}
+
+async fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
+    run("systemctl", arguments).await
+}
+
+async fn run(program: &str, arguments: &[&str]) -> Result<String, Failure> {
+    let output = Command::new(program).args(arguments).output().await;
+    let output = output.map_err(|error| format!("{program}: {error}"))?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim()).into()),
+    }
+}

@@ -1,0 +1,95 @@
+//! What a machine does for a cluster without a cloud, which a stock control plane does not know. Of several machines, each makes its own
+//! volumes, and the one with a lease does the rest.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use ipnet::IpNet;
+use k8s_openapi::api::core::v1::Node;
+use kube::api::{Patch, PatchParams};
+use kube_ctrl::ControllerManager;
+use kube_ctrl_informer::leader::{self, Candidate};
+use kube_node::identity::ClusterInfo;
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use super::metrics;
+use crate::cli::cluster::control_plane::{self, ControlPlane, until};
+use crate::cli::cluster::group::{LABEL, Seat};
+use crate::cli::cluster::server::Server;
+use crate::cli::cluster::{Flags, Parts, join, objects};
+use crate::cli::{Failure, reach};
+
+const LEASE: &str = "cluster";
+const RETRY: Duration = Duration::from_secs(2);
+
+pub(super) async fn start(
+    flags: &Flags,
+    seat: Option<&Seat>,
+    control_plane: &ControlPlane,
+    parts: &mut Parts,
+) -> Result<(), Failure> {
+    let (api, admin) = (control_plane.api.clone(), control_plane.admin());
+    control_plane::make_class(&admin).await?;
+    let volumes = control_plane::with_volumes(flags, manager(&api));
+    let ready = volumes.ready();
+    parts.spawn("volumes", volumes.run(parts.shutdown.clone()));
+    let measurements = metrics::listen(flags, control_plane, parts).await?;
+    let info = ClusterInfo::new(flags.server(), control_plane.pki.ca_pem());
+    let duties = Duties { api, info, measurements, balancers: flags.load_balancer_cidr };
+    if let Some(seat) = seat {
+        let label = Patch::Merge(json!({"metadata": {"labels": {LABEL: ""}}}));
+        objects::all::<Node>(&admin).patch(&seat.node, &PatchParams::default(), &label).await?;
+    }
+    parts.spawn("controllers of the machine", duties.run(seat.cloned(), parts.shutdown.clone()));
+    until(ready).await
+}
+
+/// One without any of upstream's controllers.
+fn manager(api: &Server) -> ControllerManager {
+    let config = kube_ctrl::Config { controllers: Vec::new(), ..kube_ctrl::Config::default() };
+    ControllerManager::new(api.client("system:kube-controller-manager", &[]), config)
+        .acting_as(api.accounts())
+}
+
+/// What one machine does for all.
+struct Duties {
+    api: Server,
+    info: ClusterInfo,
+    measurements: SocketAddr,
+    balancers: IpNet,
+}
+
+impl Duties {
+    async fn run(self, seat: Option<Seat>, shutdown: CancellationToken) -> Result<(), Failure> {
+        let Some(seat) = seat else { return self.work(shutdown).await };
+        let mut worked = Ok(());
+        while worked.is_ok() && !shutdown.is_cancelled() {
+            let (this, worked) = (&self, &mut worked);
+            let lead = move |until| async move { *worked = this.lead(until).await };
+            leader::run(self.api.admin(), Candidate::new(LEASE, &seat.node), shutdown.clone(), lead).await?;
+        }
+        worked
+    }
+
+    /// Newcomers are sent to the machine that leads, since that one is known to run.
+    async fn lead(&self, until: CancellationToken) -> Result<(), Failure> {
+        let admin = self.api.admin();
+        let told = until.run_until_cancelled(written(|| join::announce(&admin, &self.info)));
+        tokio::join!(told, self.work(until.clone())).1
+    }
+
+    async fn work(&self, until: CancellationToken) -> Result<(), Failure> {
+        let admin = self.api.admin();
+        let told = written(|| metrics::publish(&admin, self.measurements, &self.info.ca_pem));
+        let controllers = control_plane::with_addresses(self.balancers, manager(&self.api));
+        Ok(tokio::join!(until.run_until_cancelled(told), controllers.run(until.clone())).1?)
+    }
+}
+
+async fn written<F: Future<Output = Result<(), Failure>>>(write: impl Fn() -> F) {
+    while let Err(error) = write().await {
+        tracing::warn!("cannot tell the cluster of this machine: {}", reach::explained(&*error));
+        tokio::time::sleep(RETRY).await;
+    }
+}

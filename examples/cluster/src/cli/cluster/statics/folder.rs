@@ -1,0 +1,121 @@
+//! The folder of manifests: which are there, and what happens to them when a cluster changes its way.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+
+use kube_node::runtime::embedded::EmbeddedRuntime;
+use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
+
+use super::super::Flags;
+use super::manifests::{Plan, updated};
+use crate::cli::node_role::open_embedded;
+use crate::cli::{Failure, machine};
+
+/// How long a role may take to end.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// Puts a manifest of these roles into the folder. One that was there, or was put aside, stays as somebody has edited it.
+pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<(), Failure> {
+    fs::create_dir_all(folder)?;
+    for &role in roles {
+        let (path, aside) = (folder.join(format!("{role}.yaml")), folder.join(format!("{role}.yaml.old")));
+        if !path.exists() && aside.exists() {
+            fs::rename(&aside, &path)?;
+        }
+        let known = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            text => Some(text.map_err(|error| format!("{}: {error}", path.display()))?),
+        };
+        let text = match &known {
+            // Of the time when the store was alone.
+            Some(text) if role == "etcd" && plan.seat.is_some() && !text.contains("--listen-peer-urls") => {
+                fs::write(folder.join("etcd-alone.yaml.old"), text)?;
+                plan.manifest(role)?
+            }
+            Some(text) => updated(text, plan.program),
+            None => plan.manifest(role)?,
+        };
+        if known.as_ref() != Some(&text) {
+            // The agent never sees half of it.
+            let fresh = folder.join(format!(".{role}.yaml"));
+            fs::write(&fresh, text)?;
+            fs::rename(&fresh, &path)?;
+        }
+    }
+    Ok(())
+}
+
+/// Ends those of these roles that still run as static pods of an earlier start, and puts their manifests aside. Whether there were any.
+pub(in crate::cli::cluster) async fn retire(flags: &Flags, which: &[&str]) -> Result<bool, Failure> {
+    let folder = flags.manifests();
+    let mut roles = Vec::new();
+    for role in which.iter().rev() {
+        let path = folder.join(format!("{role}.yaml"));
+        if path.exists() {
+            fs::rename(&path, folder.join(format!("{role}.yaml.old")))?;
+            roles.push(role);
+        }
+    }
+    if roles.is_empty() || !machine::is_root() {
+        return Ok(!roles.is_empty());
+    }
+    let runtime = open_embedded(&flags.data_dir, &[flags.cluster_cidr]).await?;
+    for role in roles {
+        end(&runtime, &format!("{role}-{}", machine::host_name())).await?;
+    }
+    Ok(true)
+}
+
+/// Ends the pod of this name in `kube-system`, if there is one.
+async fn end(runtime: &EmbeddedRuntime, name: &str) -> Result<(), Failure> {
+    for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
+        if (sandbox.pod.namespace.as_str(), sandbox.pod.name.as_str()) != ("kube-system", name) {
+            continue;
+        }
+        let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
+        for container in runtime.containers(&filter).await? {
+            runtime.stop_container(&container.id, GRACE, None).await?;
+        }
+        runtime.stop_sandbox(&sandbox.id).await?;
+        runtime.remove_sandbox(&sandbox.id).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::ROLES;
+    use super::super::manifests::tests::plan;
+    use super::*;
+    use crate::cli::cluster::group::Seat;
+
+    #[test]
+    fn a_store_that_was_alone_gets_the_manifest_of_a_member() {
+        let (folder, seat) = (tempfile::tempdir().expect("a folder"), Seat::example());
+        let text = |name: &str| fs::read_to_string(folder.path().join(name)).expect(name);
+        write(folder.path(), &plan("a"), &ROLES).expect("written");
+        let alone = text("etcd.yaml");
+        for _ in 0..2 {
+            write(folder.path(), &Plan { seat: Some(&seat), ..plan("a") }, &ROLES).expect("written");
+        }
+        assert!(text("etcd.yaml").contains("--initial-cluster=one=https://192.0.2.1:2380"));
+        assert_eq!(text("etcd-alone.yaml.old"), alone);
+    }
+
+    #[test]
+    fn edited_manifests_stay_and_come_back() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let at = |name: &str| folder.path().join(name);
+        let text = |name: &str| fs::read_to_string(at(name)).expect(name);
+        write(folder.path(), &plan("a"), &ROLES).expect("written");
+        let (scheduler, edited) = (text("kube-scheduler.yaml"), text("etcd.yaml") + "# mine\n");
+        fs::write(at("etcd.yaml.old"), &edited).expect("put aside");
+        fs::remove_file(at("etcd.yaml")).expect("gone");
+        write(folder.path(), &plan("b"), &ROLES).expect("written");
+        assert_eq!(text("etcd.yaml"), edited.replace("program: a", "program: b"));
+        assert_eq!(text("kube-scheduler.yaml"), scheduler.replace("program: a", "program: b"));
+        assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), ROLES.len());
+    }
+}

@@ -1,0 +1,126 @@
+//! The control plane as static pods of this machine's node, each role a container that `kubectl` shows.
+//!
+//! This process is the node: its agent, proxy, policies, DNS and whatever else a machine has. The store below the data folder is the same
+//! as that of a cluster in one process, so one becomes the other at its next start.
+
+mod duties;
+mod folder;
+mod manifests;
+mod metrics;
+
+use std::time::Duration;
+
+use kube_node::seam::Runtime as Seam;
+
+use super::control_plane::{self, ControlPlane, until};
+use super::group::{Members, Seat};
+use super::{Flags, Parts, Runtime, dns, identities, mesh, node};
+use crate::cli::progress::Progress;
+use crate::cli::state_dir::make_private;
+use crate::cli::{Failure, client, demo_image, etcd_member, machine, rights};
+pub(super) use folder::retire;
+use manifests::Plan;
+pub(super) use manifests::ROLES;
+pub(super) use metrics::withdraw;
+
+/// How long the control plane may take to answer; a slow machine needs half a minute.
+const PATIENCE: Duration = Duration::from_secs(180);
+
+/// Starts the node with its static pods, and then what a control plane in this process would have started too.
+pub(super) async fn start(
+    flags: &Flags,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<ControlPlane, Failure> {
+    if flags.runtime() != Runtime::Embedded {
+        return Err("--static-pods: their image is made for the embedded runtime, which needs root".into());
+    }
+    let host = machine::host_name();
+    identities::write_all(flags)?;
+    etcd_member::identity(&flags.data_dir.join("pki"), &host, flags.advertise_address())?;
+    // The store, and the socket by which the API server reaches it.
+    for folder in ["store", "etcd"] {
+        make_private(&flags.data_dir.join(folder))?;
+    }
+    let admin = client::from_kubeconfig(&flags.kubeconfig()).await?;
+    let control_plane = ControlPlane::outside(admin, identities::open(flags)?)?;
+    // Pods with a network of their own wait for it; those of the control plane have the machine's.
+    let policies = node::enforce(flags, control_plane.accounts()(rights::POLICIES), &host, parts)?;
+    let (gate, enforced) = policies.unzip();
+    let runtime = node::open_runtime(flags, gate, parts, progress).await?;
+    let (seat, program) = (Seat::read(&flags.data_dir)?, program(&*runtime).await?);
+    let config = node::first_config(flags, &host, dns::address(flags))?;
+    let running = node::run_agent(flags, &control_plane, runtime, config, parts);
+    bring_up(flags, &plan(flags, &host, seat.as_ref(), &program), running).await?;
+    progress.ready(
+        "control plane",
+        &format!("{} as static pods of {host}, from {}", ROLES.join(", "), flags.manifests().display()),
+    );
+    control_plane::grant(flags, &control_plane).await?;
+    let services = control_plane.client("system:kube-proxy", &[]);
+    node::proxy(flags, services.clone(), &host, parts, progress).await?;
+    let others = mesh::start(flags, services, &host, parts, progress).await?;
+    dns::start(flags, &control_plane, others, parts, progress).await?;
+    duties::start(flags, seat.as_ref(), &control_plane, parts).await?;
+    if let Some(enforced) = enforced {
+        until(enforced).await?;
+    }
+    Ok(control_plane)
+}
+
+/// Writes the manifests that are not there, and waits for the agent, which starts them and is ready when they answer.
+async fn bring_up(
+    flags: &Flags,
+    plan: &Plan<'_>,
+    agent: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    if let Some(seat) = plan.seat.filter(|seat| !seat.votes) {
+        return tokio::try_join!(enter(flags, plan, seat), agent).map(drop);
+    }
+    folder::write(&flags.manifests(), plan, &ROLES)?;
+    if plan.seat.is_some() {
+        // After a power cut the others may come at any time.
+        return agent.await;
+    }
+    let logs = flags.data_dir.join("logs");
+    let silent =
+        |_| format!("the control plane does not answer; what its containers say is below {}", logs.display());
+    tokio::time::timeout(PATIENCE, agent).await.map_err(silent)?
+}
+
+/// Makes this machine's store a member with a vote. The other roles come after that, for a learner does not serve them.
+async fn enter(flags: &Flags, plan: &Plan<'_>, seat: &Seat) -> Result<(), Failure> {
+    let (members, folder) = (Members::new(&flags.data_dir, seat)?, flags.manifests());
+    if !folder.join("etcd.yaml").exists() {
+        members.add().await?;
+    }
+    folder::write(&folder, plan, &["etcd"])?;
+    members.promote().await?;
+    let mut seat = seat.clone();
+    seat.votes = true;
+    seat.write(&flags.data_dir)?;
+    folder::write(&folder, plan, &ROLES)
+}
+
+/// What tells this program from another one.
+async fn program(runtime: &dyn Seam) -> Result<String, Failure> {
+    let image =
+        runtime.images().status(demo_image::ROLES).await?.ok_or("the image of this program is missing")?;
+    let id = image.id.rsplit(':').next().unwrap_or_default();
+    Ok(format!("id-{}", id.get(..12).unwrap_or(id)))
+}
+
+fn plan<'a>(flags: &'a Flags, host: &'a str, seat: Option<&'a Seat>, program: &'a str) -> Plan<'a> {
+    let modes: Vec<String> = flags.authorization_mode.iter().map(ToString::to_string).collect();
+    Plan {
+        data_dir: &flags.data_dir,
+        node: host,
+        seat,
+        advertise_address: flags.advertise_address(),
+        secure_port: flags.secure_port,
+        cluster_cidr: flags.cluster_cidr.to_string(),
+        service_cidr: flags.service_cidr.to_string(),
+        authorization_mode: modes.join(","),
+        program,
+    }
+}

@@ -1,0 +1,95 @@
+//! The store in an etcd cluster, and upstream's flags about it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use jiff::SignedDuration;
+use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store};
+use tokio::time::Instant;
+
+use crate::cli::Failure;
+
+/// How long the store may take to answer at the start.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Where objects lie unless somebody says otherwise.
+const PREFIX: &str = "/registry";
+
+/// How an etcd cluster is used, wherever it is.
+#[derive(Args, Clone, Debug)]
+pub struct EtcdFlags {
+    /// The authority of etcd's certificates, PEM [default: the machine's].
+    #[arg(long, value_name = "FILE")]
+    etcd_cafile: Option<PathBuf>,
+    /// The certificate shown to etcd, PEM.
+    #[arg(long, requires = "etcd_keyfile", value_name = "FILE")]
+    etcd_certfile: Option<PathBuf>,
+    /// Its private key.
+    #[arg(long, requires = "etcd_certfile", value_name = "FILE")]
+    etcd_keyfile: Option<PathBuf>,
+    /// What all keys in etcd begin with, so that several clusters can share one; objects lie below PREFIX/registry then.
+    #[arg(long, default_value = PREFIX, value_name = "PREFIX")]
+    etcd_prefix: String,
+    /// How often old revisions are forgotten in etcd; 0s leaves that to others.
+    #[arg(long, default_value = "5m", value_name = "DURATION")]
+    etcd_compaction_interval: SignedDuration,
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()).into())
+}
+
+impl EtcdFlags {
+    fn config(&self, urls: &[String]) -> Result<EtcdConfig, Failure> {
+        let mut config = EtcdConfig::new(urls);
+        config.ca_pem = self.etcd_cafile.as_deref().map(read).transpose()?;
+        if let Some((certificate, key)) = self.etcd_certfile.as_deref().zip(self.etcd_keyfile.as_deref()) {
+            config.identity_pem = Some((read(certificate)?, read(key)?));
+        }
+        Ok(config)
+    }
+
+    /// The store at these URLs, which may be started together with this process. From now on it is compacted. Must be called within a tokio
+    /// runtime.
+    ///
+    /// # Errors
+    /// If a file cannot be read, or none of the URLs answers for a while, or a stock cluster has the prefix.
+    pub async fn open(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
+        let config = self.config(urls)?;
+        let end = Instant::now() + PATIENCE;
+        let store = loop {
+            match EtcdStore::open(config.clone()).await {
+                Err(error) if Instant::now() < end => {
+                    tracing::warn!(%error, "the store does not answer yet");
+                    tokio::time::sleep(Duration::from_millis(200)).await;
+                }
+                opened => break opened?,
+            }
+        };
+        if self.etcd_compaction_interval.is_positive() {
+            let (compacted, interval) = (store.clone(), self.etcd_compaction_interval.unsigned_abs());
+            tokio::spawn(async move { compacted.compact_every(interval).await });
+        }
+        let store: Arc<dyn Store> = Arc::new(store);
+        Ok(match self.etcd_prefix.trim_end_matches('/') {
+            PREFIX | "" => store,
+            prefix => rooted(store, format!("/{}", prefix.trim_start_matches('/'))).await?,
+        })
+    }
+}
+
+/// The keys below `root`. A stock API server with the same flag keeps its objects right there, where ours would never look.
+async fn rooted(store: Arc<dyn Store>, root: String) -> Result<Arc<dyn Store>, Failure> {
+    let namespaces = RangeRequest::prefix(format!("{root}/namespaces/")).with_limit(1).keys_only();
+    if let Some(found) = store.range(namespaces).await?.kvs.first() {
+        return Err(format!(
+            "etcd holds a stock Kubernetes cluster's objects, such as {}, which this server cannot read; nothing was written. \
+            Use another --etcd-prefix, and copy the objects with kubectl",
+            found.key.escape_ascii()
+        )
+        .into());
+    }
+    Ok(Arc::new(RootedStore::new(store, root)))
+}

@@ -1,0 +1,335 @@
+//! What the command line says.
+
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{ArgAction, Parser};
+use ipnet::IpNet;
+use jiff::{SignedDuration, Timestamp};
+use kube_api::auth::RequestHeaders;
+use kube_api::node::TlsConnector;
+use kube_api::pki::{Identity, Pki};
+use kube_api::serve::{ServeConfig, TlsFiles};
+use kube_api::{Builder, Config};
+use kube_store::{MemoryStore, Store};
+
+use super::admission::AdmissionFlags;
+use super::endpoints::EndpointFlags;
+use super::features::FeatureFlags;
+use super::ignored;
+use crate::cli::audit_flags::AuditFlags;
+use crate::cli::deciders::DeciderFlags;
+use crate::cli::encryption::EncryptionFlags;
+use crate::cli::etcd::EtcdFlags;
+use crate::cli::tls_flags::TlsFlags;
+use crate::cli::users::UserFlags;
+use crate::cli::{Failure, machine, stock_flags};
+
+/// Serves the Kubernetes API. Certificates are made by `cluster`, `kubeadm` or any other tool.
+#[derive(Parser)]
+#[command(name = "kube-apiserver", version)]
+pub(crate) struct Flags {
+    /// The members of the etcd cluster (or of kube-store) that keeps the objects; without any they are kept in memory.
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    etcd_servers: Vec<String>,
+    #[command(flatten)]
+    etcd: EtcdFlags,
+    /// The TCP port to serve on.
+    #[arg(long, default_value_t = 6443, value_name = "PORT")]
+    pub(crate) secure_port: u16,
+    /// The address to serve on.
+    #[arg(long, default_value = "0.0.0.0", value_name = "IP")]
+    pub(crate) bind_address: IpAddr,
+    /// The address that others reach this server at [default: the one packets to the outside carry].
+    #[arg(long, value_name = "IP")]
+    advertise_address: Option<IpAddr>,
+    #[command(flatten)]
+    certificate: super::certificate::Certificate,
+    #[command(flatten)]
+    pub(crate) simulation: super::simulation::Simulation,
+    #[command(flatten)]
+    tls: TlsFlags,
+    /// The authority of client certificates, PEM.
+    #[arg(long, value_name = "FILE")]
+    client_ca_file: PathBuf,
+    /// The key that signs service account tokens, PEM [default: one made for this run].
+    #[arg(long, value_name = "FILE")]
+    service_account_signing_key_file: Option<PathBuf>,
+    /// Address range of Services; for dual stack one of each IP family, the usual one first.
+    #[arg(long, default_value = "10.96.0.0/12", value_delimiter = ',', value_name = "CIDRS")]
+    service_cluster_ip_range: Vec<IpNet>,
+    #[command(flatten)]
+    pub(crate) features: FeatureFlags,
+    /// Whether webhooks and aggregated servers are dialled at their endpoints, as a machine without kube-proxy has to.
+    #[arg(long, value_name = "BOOL", default_value_t = false, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    enable_aggregator_routing: bool,
+    /// Ports of nodes that Services may have.
+    #[arg(long, default_value = "30000-32767", value_parser = ports, value_name = "FIRST-LAST")]
+    service_node_port_range: RangeInclusive<u16>,
+    /// How long events are kept.
+    #[arg(long, default_value = "1h", value_name = "DURATION")]
+    event_ttl: SignedDuration,
+    #[command(flatten)]
+    pub(crate) users: UserFlags,
+    #[command(flatten)]
+    pub(crate) deciders: DeciderFlags,
+    #[command(flatten)]
+    pub(crate) admission: AdmissionFlags,
+    #[command(flatten)]
+    pub(crate) endpoints: EndpointFlags,
+    /// How many requests that only read are answered at a time; 0 for any number.
+    #[arg(long, default_value_t = 400, value_name = "NUMBER")]
+    max_requests_inflight: usize,
+    /// How many requests that change something are answered at a time; 0 for any number.
+    #[arg(long, default_value_t = 200, value_name = "NUMBER")]
+    max_mutating_requests_inflight: usize,
+    /// Whether flow schemas and priority levels divide the sum of both numbers, instead of two limits.
+    #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) enable_priority_and_fairness: bool,
+    /// How long a request may take, unless it is a watch or a stream. A server that ends waits as long for those under way.
+    #[arg(long, default_value = "1m", value_name = "DURATION")]
+    request_timeout: SignedDuration,
+    /// Seconds that a watch lasts at least if its client does not say how long.
+    #[arg(long, default_value_t = 1800, value_name = "SECONDS")]
+    min_request_timeout: u64,
+    /// Requests in flight on one HTTP/2 connection; 0 for the default.
+    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
+    http2_max_streams_per_connection: u32,
+    /// How long requests are still answered after the signal to end, while /readyz fails already.
+    #[arg(long, default_value = "0s", value_name = "DURATION")]
+    pub(crate) shutdown_delay_duration: SignedDuration,
+    #[command(flatten)]
+    pub(crate) audit: AuditFlags,
+    /// The certificate shown to node agents, PEM.
+    #[arg(long, requires = "kubelet_client_key", value_name = "FILE")]
+    kubelet_client_certificate: Option<PathBuf>,
+    /// Its private key.
+    #[arg(long, value_name = "FILE")]
+    kubelet_client_key: Option<PathBuf>,
+    /// The authority of node agents [default: --client-ca-file].
+    #[arg(long, value_name = "FILE")]
+    kubelet_certificate_authority: Option<PathBuf>,
+    /// Types of addresses at which agents of nodes are reached; the first that a node has counts.
+    #[arg(
+        long,
+        default_value = "InternalIP,Hostname,ExternalIP",
+        value_delimiter = ',',
+        value_name = "TYPES"
+    )]
+    kubelet_preferred_address_types: Vec<String>,
+    /// The certificate shown to aggregated servers, PEM.
+    #[arg(long, requires = "proxy_client_key_file", value_name = "FILE")]
+    proxy_client_cert_file: Option<PathBuf>,
+    /// Its private key.
+    #[arg(long, value_name = "FILE")]
+    proxy_client_key_file: Option<PathBuf>,
+    /// The authority of front proxies, who say in headers for whom a request is; not that of clients.
+    #[arg(long, value_name = "FILE")]
+    requestheader_client_ca_file: Option<PathBuf>,
+    /// Common names of front proxies; without any, all that their authority signed.
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    requestheader_allowed_names: Vec<String>,
+    /// Headers with the user's name.
+    #[arg(long, default_value = "X-Remote-User", value_delimiter = ',', value_name = "NAMES")]
+    requestheader_username_headers: Vec<String>,
+    /// Headers with the user's uid.
+    #[arg(long, default_value = "X-Remote-Uid", value_delimiter = ',', value_name = "NAMES")]
+    requestheader_uid_headers: Vec<String>,
+    /// Headers with the user's groups.
+    #[arg(long, default_value = "X-Remote-Group", value_delimiter = ',', value_name = "NAMES")]
+    requestheader_group_headers: Vec<String>,
+    /// What headers with everything else about the user begin with.
+    #[arg(long, default_value = "X-Remote-Extra-", value_delimiter = ',', value_name = "PREFIXES")]
+    requestheader_extra_headers_prefix: Vec<String>,
+    #[command(flatten)]
+    pub(crate) encryption: EncryptionFlags,
+    /// How much to log: 2 and more for what happens, 4 and more for everything [default: warnings, or what RUST_LOG says].
+    #[arg(long, short, value_name = "LEVEL")]
+    v: Option<u8>,
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()).into())
+}
+
+/// `30000-32767`, `30000+100` or one port.
+fn ports(text: &str) -> Result<RangeInclusive<u16>, String> {
+    let number = |text: &str| text.trim().parse::<u16>().map_err(|error| format!("{text:?}: {error}"));
+    let (first, last) = match (text.split_once('-'), text.split_once('+')) {
+        (Some((first, last)), _) => (number(first)?, number(last)?),
+        (_, Some((first, more))) => {
+            let first = number(first)?;
+            (first, first.saturating_add(number(more)?))
+        }
+        _ => (number(text)?, number(text)?),
+    };
+    if first == 0 || first > last { Err("not a range of ports".to_owned()) } else { Ok(first..=last) }
+}
+
+impl Flags {
+    /// Reads the command line; says on stderr which flags have no effect.
+    ///
+    /// # Errors
+    /// As clap has them, among them the wish for help.
+    pub(crate) fn read() -> Result<Self, clap::Error> {
+        stock_flags::read(ignored::FLAGS)
+    }
+
+    /// The log level in the subscriber's words.
+    pub(crate) fn level(&self) -> Option<&'static str> {
+        stock_flags::level(self.v)
+    }
+
+    pub(crate) fn config(&self) -> Result<Config, Failure> {
+        let ([service_cidr] | [service_cidr, _]) = self.service_cluster_ip_range[..] else {
+            return Err("--service-cluster-ip-range must not contain more than two entries".into());
+        };
+        Ok(Config {
+            service_cidr,
+            secondary_service_cidr: self.service_cluster_ip_range.get(1).copied(),
+            dial_endpoints: self.enable_aggregator_routing,
+            advertise_address: self.advertise_address.unwrap_or_else(machine::node_ip),
+            advertise_port: self.secure_port,
+            issuer: self.users.issuer(),
+            audiences: self.users.audiences(),
+            service_account_key: Some(self.signing_key()?),
+            max_requests_inflight: self.max_requests_inflight,
+            max_mutating_requests_inflight: self.max_mutating_requests_inflight,
+            request_timeout: self.request_timeout.unsigned_abs(),
+            min_watch_timeout: Duration::from_secs(self.min_request_timeout),
+            event_ttl: self.event_ttl.unsigned_abs(),
+            node_ports: self.service_node_port_range.clone(),
+            node_address_types: self.kubelet_preferred_address_types.clone(),
+            ..self.features.config()?
+        })
+    }
+
+    /// There always is one: controllers act as service accounts, and could do nothing without tokens.
+    fn signing_key(&self) -> Result<String, Failure> {
+        if let Some(path) = &self.service_account_signing_key_file {
+            return read(path);
+        }
+        tracing::warn!(
+            "without --service-account-signing-key-file the tokens of service accounts end with this process"
+        );
+        let folder = tempfile::tempdir()?;
+        let pki = Pki::open(folder.path(), Timestamp::now())?;
+        Ok(pki.service_account_key().to_owned())
+    }
+
+    pub(crate) async fn store(&self) -> Result<Arc<dyn Store>, Failure> {
+        match self.etcd_servers.as_slice() {
+            [] => Ok(Arc::new(MemoryStore::new())),
+            urls => self.etcd.open(urls).await,
+        }
+    }
+
+    /// How to serve, and with which TLS at first.
+    pub(crate) fn serving(&self) -> Result<(ServeConfig, Arc<rustls::ServerConfig>), Failure> {
+        let mut config = ServeConfig::default();
+        config.drain = self.request_timeout.unsigned_abs();
+        if self.http2_max_streams_per_connection > 0 {
+            config.max_concurrent_streams = self.http2_max_streams_per_connection;
+        }
+        let (certificate, key) =
+            self.certificate.files(self.advertise_address.unwrap_or(self.bind_address))?;
+        let mut files = TlsFiles::new(&certificate, &key, &self.client_ca_file);
+        files.proxies_ca.clone_from(&self.requestheader_client_ca_file);
+        files.limits = self.tls.limits();
+        let tls = files.follow(&mut config)?;
+        Ok((config, tls))
+    }
+
+    fn request_headers(&self) -> RequestHeaders {
+        let mut headers = RequestHeaders::default();
+        headers.allowed_names.clone_from(&self.requestheader_allowed_names);
+        headers.username.clone_from(&self.requestheader_username_headers);
+        headers.uid.clone_from(&self.requestheader_uid_headers);
+        headers.group.clone_from(&self.requestheader_group_headers);
+        headers.extra_prefixes.clone_from(&self.requestheader_extra_headers_prefix);
+        headers
+    }
+
+    /// What aggregated servers have to know of this one, and it of front proxies.
+    pub(crate) fn aggregation(&self, builder: Builder, serving: &ServeConfig) -> Result<Builder, Failure> {
+        let mut builder = match &serving.client_ca {
+            Some(authorities) => builder.client_authorities(authorities.clone()),
+            None => builder,
+        };
+        if let Some(proxies) = &serving.front_proxies {
+            builder = builder.front_proxies(proxies, self.request_headers());
+        }
+        if let Some((cert, key)) =
+            self.proxy_client_cert_file.as_ref().zip(self.proxy_client_key_file.as_ref())
+        {
+            builder = builder.proxy_client(Identity { cert_pem: read(cert)?, key_pem: read(key)? });
+        }
+        Ok(builder)
+    }
+
+    pub(crate) fn nodes(&self) -> Result<Option<TlsConnector>, Failure> {
+        let Some((cert, key)) =
+            self.kubelet_client_certificate.as_ref().zip(self.kubelet_client_key.as_ref())
+        else {
+            return Ok(None);
+        };
+        let ca = read(self.kubelet_certificate_authority.as_ref().unwrap_or(&self.client_ca_file))?;
+        Ok(Some(TlsConnector::new(&Identity { cert_pem: read(cert)?, key_pem: read(key)? }, &ca)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    /// As kubeadm 1.35 writes them into its manifest.
+    const KUBEADM: &str = "--advertise-address=192.0.2.1 --allow-privileged=true --authorization-mode=Node,RBAC
+        --client-ca-file=/p/ca.crt --enable-admission-plugins=NodeRestriction --enable-bootstrap-token-auth=true
+        --etcd-cafile=/p/etcd/ca.crt --etcd-certfile=/p/apiserver-etcd-client.crt --etcd-keyfile=/p/apiserver-etcd-client.key
+        --etcd-servers=https://127.0.0.1:2379 --kubelet-client-certificate=/p/apiserver-kubelet-client.crt
+        --kubelet-client-key=/p/apiserver-kubelet-client.key --kubelet-preferred-address-types=InternalIP,ExternalIP,Hostname
+        --proxy-client-cert-file=/p/front-proxy-client.crt --proxy-client-key-file=/p/front-proxy-client.key
+        --requestheader-allowed-names=front-proxy-client --requestheader-client-ca-file=/p/front-proxy-ca.crt
+        --requestheader-extra-headers-prefix=X-Remote-Extra- --requestheader-group-headers=X-Remote-Group
+        --requestheader-username-headers=X-Remote-User --secure-port=6443
+        --service-account-issuer=https://kubernetes.default.svc.cluster.local --service-account-key-file=/p/sa.pub
+        --service-account-signing-key-file=/p/sa.key --service-cluster-ip-range=10.96.0.0/12 --tls-cert-file=/p/apiserver.crt
+        --tls-private-key-file=/p/apiserver.key";
+
+    #[test]
+    fn kubeadm_s_manifest_is_understood() {
+        let words = ["kube-apiserver"].into_iter().chain(KUBEADM.split_whitespace());
+        let flags = Flags::try_parse_from(words).map_err(|error| error.to_string()).unwrap();
+        assert_eq!(flags.etcd_servers, ["https://127.0.0.1:2379"]);
+        assert_eq!(flags.kubelet_preferred_address_types, ["InternalIP", "ExternalIP", "Hostname"]);
+    }
+
+    #[test]
+    fn every_flag_of_upstream_is_honoured_or_named_as_without_effect() {
+        let command = stock_flags::command::<Flags>(ignored::FLAGS);
+        command.clone().debug_assert();
+        let known: Vec<&str> = command.get_arguments().filter_map(|arg| arg.get_long()).collect();
+        let own: Vec<String> =
+            Flags::command().get_arguments().filter_map(|arg| arg.get_long().map(str::to_owned)).collect();
+        let upstream = include_str!("upstream.txt").split_whitespace();
+        let missing: Vec<&str> = upstream.filter(|name| !known.contains(name)).collect();
+        assert!(missing.is_empty(), "{missing:?}");
+        let twice = ignored::FLAGS.iter().find(|(name, _)| own.iter().any(|own| own == name));
+        assert_eq!(twice, None, "has an effect and is said to have none");
+    }
+
+    #[test]
+    fn ports_are_a_range() {
+        for (text, range) in [("30000-32767", 30000..=32767), ("30000+9", 30000..=30009), ("80", 80..=80)] {
+            assert_eq!(ports(text), Ok(range), "{text}");
+        }
+        for wrong in ["", "0", "2-1", "a-b", "70000"] {
+            assert!(ports(wrong).is_err(), "{wrong}");
+        }
+    }
+}

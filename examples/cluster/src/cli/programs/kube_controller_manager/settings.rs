@@ -1,0 +1,150 @@
+//! What the command line says about the controllers' work.
+
+use std::time::Duration;
+
+use clap::ArgAction;
+use kube_ctrl::Config;
+use kube_ctrl::horizontalpodautoscaler::AutoscalingConfig;
+use kube_ctrl::nodelifecycle::EvictionRates;
+
+use super::volumes::Volumes;
+use crate::cli::Failure;
+
+#[derive(clap::Args)]
+pub(crate) struct Settings {
+    /// The controllers to run; `*` is all of them, `-NAME` leaves one out.
+    #[arg(long, default_value = "*", value_delimiter = ',', value_name = "NAMES")]
+    controllers: Vec<String>,
+    /// Address range of pods, or one of each family with a comma between them; each node gets a part of it.
+    #[arg(long, default_value = "10.244.0.0/16", value_name = "CIDR")]
+    cluster_cidr: String,
+    /// Prefix length of a node's part, where there is one range.
+    #[arg(long, conflicts_with_all = ["node_cidr_mask_size_ipv4", "node_cidr_mask_size_ipv6"], value_name = "BITS")]
+    node_cidr_mask_size: Option<u8>,
+    /// The same for IPv4.
+    #[arg(long, default_value_t = 24, value_name = "BITS")]
+    node_cidr_mask_size_ipv4: u8,
+    /// The same for IPv6.
+    #[arg(long, default_value_t = 64, value_name = "BITS")]
+    node_cidr_mask_size_ipv6: u8,
+    /// Give nodes their parts.
+    #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    allocate_node_cidrs: bool,
+    /// Address ranges of services, of which no node gets a part.
+    #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
+    service_cluster_ip_range: Vec<ipnet::IpNet>,
+    /// The most endpoints in an EndpointSlice.
+    #[arg(long, default_value_t = Config::default().max_endpoints_per_slice, value_name = "N")]
+    max_endpoints_per_slice: usize,
+    /// The most addresses of a subset of hand-written Endpoints that get into one.
+    #[arg(long, default_value_t = Config::default().max_mirrored_endpoints, value_name = "N")]
+    mirroring_max_endpoints_per_subset: usize,
+    /// How many ended pods are kept; 0 keeps all.
+    #[arg(long, default_value_t = Config::default().terminated_pod_threshold, value_name = "N")]
+    terminated_pod_gc_threshold: usize,
+    /// How long a node may be silent.
+    #[arg(long, default_value = "40s", value_parser = duration, value_name = "DURATION")]
+    node_monitor_grace_period: Duration,
+    /// The same for one that has never reported.
+    #[arg(long, default_value = "1m", value_parser = duration, value_name = "DURATION")]
+    node_startup_grace_period: Duration,
+    /// How often nodes are looked at.
+    #[arg(long, default_value = "5s", value_parser = duration, value_name = "DURATION")]
+    node_monitor_period: Duration,
+    /// How many failing nodes of a zone begin to drive their pods away in a second.
+    #[arg(long, default_value_t = EvictionRates::default().usual, value_name = "NODES")]
+    node_eviction_rate: f64,
+    /// The same while most of a large zone is down.
+    #[arg(long, default_value_t = EvictionRates::default().reduced, value_name = "NODES")]
+    secondary_node_eviction_rate: f64,
+    /// The share of failing nodes from which on most of a zone is down.
+    #[arg(long, default_value_t = EvictionRates::default().unhealthy, value_name = "SHARE")]
+    unhealthy_zone_threshold: f64,
+    /// Up to how many nodes a zone drives nothing away while most of it is down.
+    #[arg(long, default_value_t = EvictionRates::default().small, value_name = "NODES")]
+    large_cluster_size_threshold: usize,
+    /// Delete objects whose owners are gone.
+    #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    enable_garbage_collector: bool,
+    /// After so long without a use a token in a Secret that was made by itself is invalid, and after as long again deleted.
+    #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
+    legacy_service_account_token_clean_up_period: Duration,
+    #[command(flatten)]
+    volumes: Volumes,
+    #[command(flatten)]
+    autoscaling: Autoscaling,
+}
+
+#[derive(clap::Args)]
+struct Autoscaling {
+    /// How often an autoscaler is looked at.
+    #[arg(long, default_value = "15s", value_parser = duration, value_name = "DURATION")]
+    horizontal_pod_autoscaler_sync_period: Duration,
+    /// By what share usage may be off before an autoscaler changes anything.
+    #[arg(long, default_value_t = AutoscalingConfig::default().tolerance, value_name = "SHARE")]
+    horizontal_pod_autoscaler_tolerance: f64,
+    /// For so long an autoscaler shrinks nothing below what it has asked for.
+    #[arg(long, default_value = "5m", value_parser = duration, value_name = "DURATION")]
+    horizontal_pod_autoscaler_downscale_stabilization: Duration,
+    /// For so long after a pod's start its processor time counts only while it is ready.
+    #[arg(long, default_value = "5m", value_parser = duration, value_name = "DURATION")]
+    horizontal_pod_autoscaler_cpu_initialization_period: Duration,
+    /// A pod that turned unready no later than this after its start has never been ready.
+    #[arg(long, default_value = "30s", value_parser = duration, value_name = "DURATION")]
+    horizontal_pod_autoscaler_initial_readiness_delay: Duration,
+}
+
+impl Autoscaling {
+    fn config(&self) -> AutoscalingConfig {
+        let mut config = AutoscalingConfig::default();
+        config.sync_period = self.horizontal_pod_autoscaler_sync_period;
+        config.tolerance = self.horizontal_pod_autoscaler_tolerance;
+        config.downscale_stabilization = self.horizontal_pod_autoscaler_downscale_stabilization;
+        config.cpu_initialization_period = self.horizontal_pod_autoscaler_cpu_initialization_period;
+        config.initial_readiness_delay = self.horizontal_pod_autoscaler_initial_readiness_delay;
+        config
+    }
+}
+
+impl Settings {
+    pub(crate) fn config(&self) -> Result<Config, Failure> {
+        if self.node_cidr_mask_size.is_some() && self.cluster_cidr.contains(',') {
+            return Err("usage of --node-cidr-mask-size is not allowed with dual-stack clusters".into());
+        }
+        let switches = [
+            (self.allocate_node_cidrs, "-node-ipam-controller"),
+            (self.enable_garbage_collector, "-garbage-collector-controller"),
+        ];
+        let left_out = switches.into_iter().filter(|(is_on, _)| !is_on).map(|(_, name)| name.to_owned());
+        Ok(Config {
+            controllers: self.controllers.iter().cloned().chain(left_out).collect(),
+            cluster_cidr: self.cluster_cidr.clone(),
+            node_cidr_mask: self.node_cidr_mask_size.unwrap_or(self.node_cidr_mask_size_ipv4),
+            node_cidr_mask_ipv6: self.node_cidr_mask_size.unwrap_or(self.node_cidr_mask_size_ipv6),
+            service_cidrs: self.service_cluster_ip_range.clone(),
+            max_endpoints_per_slice: self.max_endpoints_per_slice,
+            terminated_pod_threshold: self.terminated_pod_gc_threshold,
+            node_monitor_grace: self.node_monitor_grace_period,
+            node_monitor_period: self.node_monitor_period,
+            autoscaling: self.autoscaling.config(),
+            max_mirrored_endpoints: self.mirroring_max_endpoints_per_subset,
+            node_startup_grace: self.node_startup_grace_period,
+            legacy_token_period: self.legacy_service_account_token_clean_up_period,
+            ..self.volumes.config()?
+        })
+    }
+
+    pub(crate) fn rates(&self) -> EvictionRates {
+        let mut rates = EvictionRates::default();
+        rates.usual = self.node_eviction_rate;
+        rates.reduced = self.secondary_node_eviction_rate;
+        rates.unhealthy = self.unhealthy_zone_threshold;
+        rates.small = self.large_cluster_size_threshold;
+        rates
+    }
+}
+
+/// Reads a time such as `1m30s`.
+pub(crate) fn duration(text: &str) -> Result<Duration, jiff::Error> {
+    text.parse::<jiff::SignedDuration>()?.try_into()
+}

@@ -1,0 +1,46 @@
+//! What the command line says about volumes.
+
+use std::path::{Path, PathBuf};
+
+use clap::ArgAction;
+use k8s_openapi::api::core::v1::Pod;
+use kube_ctrl::Config;
+
+use crate::cli::Failure;
+
+#[derive(clap::Args)]
+pub(crate) struct Volumes {
+    /// The image whose `find` empties volumes with the reclaim policy Recycle.
+    #[arg(long, default_value_t = Config::default().recycler_image, value_name = "IMAGE")]
+    pv_recycler_image: String,
+    /// The pod that does so instead for folders of nodes. Its first volume becomes the one to be emptied.
+    #[arg(long, value_name = "FILE")]
+    pv_recycler_pod_template_filepath_hostpath: Option<PathBuf>,
+    /// The same for NFS shares.
+    #[arg(long, value_name = "FILE")]
+    pv_recycler_pod_template_filepath_nfs: Option<PathBuf>,
+    /// Leave volumes that a lost node has mounted attached until it is marked as out of service, instead of for six minutes.
+    #[arg(long, default_value_t = false, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    disable_force_detach_on_timeout: bool,
+}
+
+impl Volumes {
+    /// The defaults with what these flags say.
+    pub(crate) fn config(&self) -> Result<Config, Failure> {
+        let mut config = Config { recycler_image: self.pv_recycler_image.clone(), ..Config::default() };
+        let read = |path: &Option<PathBuf>| path.as_deref().map(template).transpose();
+        config.recycler_templates.host_path = read(&self.pv_recycler_pod_template_filepath_hostpath)?;
+        config.recycler_templates.nfs = read(&self.pv_recycler_pod_template_filepath_nfs)?;
+        config.force_detach_after.take_if(|_| self.disable_force_detach_on_timeout);
+        Ok(config)
+    }
+}
+
+fn template(path: &Path) -> Result<Pod, Failure> {
+    // By way of JSON, since a reader of pods from YAML is two megabytes of code.
+    let read = || -> Result<Pod, Failure> {
+        let pod: serde_json::Value = serde_saphyr::from_reader(std::fs::File::open(path)?)?;
+        Ok(serde_json::from_str(&pod.to_string())?)
+    };
+    read().map_err(|error| format!("{}: {error}", path.display()).into())
+}

@@ -1,0 +1,72 @@
+//! A whole Kubernetes cluster as a value: the API server, the controllers, the scheduler and nodes in one process, over your backends.
+//!
+//! [`Cluster::builder`] composes the roles; [`TestCluster`] is the same for tests, with simulated nodes, fault injection and paused time.
+//! The crate opens no file and no socket unless asked, installs no log subscriber and handles no signal.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> kube_cluster::Result<()> {
+//! use kube_cluster::k8s_openapi::api::core::v1::Node;
+//! use kube_cluster::{Cluster, kube::Api};
+//!
+//! let cluster = Cluster::builder().simulated_nodes(2).start().await?;
+//! let nodes = Api::<Node>::all(cluster.admin()).list(&Default::default()).await?;
+//! assert_eq!(nodes.items.len(), 2);
+//! cluster.stop().await
+//! # }
+//! ```
+//!
+//! # Your own parts
+//! | part | where it goes |
+//! |---|---|
+//! | [`Store`](kube_store::Store) | [`Builder::store`] |
+//! | kinds, admission plugins, in-process webhooks | [`Builder::kinds`], [`Builder::admission`], [`Builder::webhook`] |
+//! | controllers | [`Builder::controller`] |
+//! | scheduler plugins | [`Builder::scheduler_plugin`] |
+//! | [`Runtime`](kube_node::seam::Runtime), [`StoragePlugin`](kube_node::seam::StoragePlugin), [`Dataplane`](kube_netproxy::Dataplane) | [`Node`] |
+//! | [`NetworkPlugin`](kube_node::seam::NetworkPlugin) | the runtime, which calls it: `Node::embedded` |
+//!
+//! Every role's crate is re-exported, as are `kube` and `k8s_openapi`, so this is the only dependency that a program needs beside tokio.
+//!
+//! # Features
+//! | feature | what it adds |
+//! |---|---|
+//! | `testing` (default) | [`TestCluster`] |
+//! | `v1_35` (default) | selects that version of `k8s-openapi`; turn it off to select another |
+//! | `embedded` | the embedded container runtime |
+//! | `cli` | the programs `cluster`, `kubelet` and the others, with join, HA and static pods |
+//!
+//! # Rules
+//! - Components are API clients with their stock identities, under the Node authorizer and RBAC.
+//! - A component that fails stops the cluster; [`Cluster::wait`] and [`Cluster::stop`] return its error.
+//! - Dropping the last clone of a [`Cluster`] stops it.
+//!
+//! # Limits
+//! - There is no cluster DNS, ingress, network policy enforcement or metrics server unless you run their crates with a client of the cluster.
+//! - Service account tokens need a key ([`kube_api::Config::service_account_key`]), and CSRs a signer ([`Builder::controller_manager`]).
+
+mod builder;
+#[cfg(feature = "cli")]
+pub mod cli;
+mod clients;
+mod cluster;
+mod error;
+pub mod kubelets;
+mod node;
+mod serve;
+#[cfg(feature = "testing")]
+pub mod testing;
+pub mod volumes;
+mod working;
+
+pub use builder::Builder;
+pub use cluster::Cluster;
+pub use error::{Error, Result};
+pub use node::Node;
+#[cfg(feature = "testing")]
+pub use testing::TestCluster;
+pub use {k8s_openapi, kube, kube_api, kube_ctrl, kube_netproxy, kube_node, kube_sched, kube_store};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

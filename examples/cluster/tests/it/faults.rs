@@ -1,0 +1,72 @@
+//! What the clients of the code under test meet.
+
+use futures::StreamExt;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube_cluster::Result;
+use kube_cluster::testing::Fault;
+
+use crate::operator::{CRD, DATABASE, operator};
+use crate::started;
+
+fn code<T>(result: kube::Result<T>) -> u16 {
+    match result {
+        Ok(_) => 200,
+        Err(kube::Error::Api(status)) => status.code,
+        Err(other) => panic!("{other}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fault_hits_what_it_names_so_many_times() {
+    let cluster = started().await;
+    cluster.inject(Fault::too_many_requests().on("pods").verbs(["list"]).times(2));
+    let list = async |client| code(Api::<Pod>::all(client).list(&Default::default()).await);
+    assert_eq!(code(Api::<Deployment>::all(cluster.client()).list(&Default::default()).await), 200);
+    assert_eq!(list(cluster.admin()).await, 200);
+    assert_eq!(
+        [list(cluster.client()).await, list(cluster.client()).await, list(cluster.client()).await],
+        [429, 429, 200]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_gets_past_conflicts() -> Result<()> {
+    let cluster = started().await;
+    cluster.apply(CRD).await?;
+    cluster.inject(Fault::conflict().on("deployments").times(3));
+    tokio::spawn(operator(cluster.client()));
+    cluster.apply(DATABASE).await?;
+    cluster.wait_ready::<Deployment>("db").await?;
+    assert_eq!(cluster.pending_faults(), 0);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_watches_end_and_later_ones_work() -> Result<()> {
+    let cluster = started().await;
+    let pods = Api::<Pod>::all(cluster.client());
+    let mut dropped = pods.watch(&Default::default(), "0").await?.boxed();
+    cluster.drop_watches();
+    let mut later = pods.watch(&Default::default(), "0").await?.boxed();
+    cluster.apply(&crate::pod("", "")).await?;
+    assert!(dropped.next().await.is_none() && later.next().await.is_some());
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_account_may_do_what_its_role_says() -> Result<()> {
+    let cluster = started().await;
+    let pods = Api::<Pod>::all(cluster.service_account_client("default", "operator"));
+    assert_eq!(code(pods.list(&Default::default()).await), 403);
+    cluster
+        .apply(
+            "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: b},
+              roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view},
+              subjects: [{kind: ServiceAccount, name: operator, namespace: default}]}",
+        )
+        .await?;
+    assert_eq!(code(pods.list(&Default::default()).await), 200);
+    Ok(())
+}

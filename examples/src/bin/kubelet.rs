@@ -1,0 +1,12 @@
+//! The kubelet as a process of its own.
+
+use std::process::ExitCode;
+
+use kube_cluster::cli::{Allocator, programs};
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
+
+fn main() -> ExitCode {
+    programs::kubelet::main()
+}
