@@ -4,18 +4,19 @@ use serde_json::{Map, Value};
 
 use crate::{Error, Result};
 
-/// One container's interface on one network: the parameters of the specification's section 2.
+/// One container's interface on one network: the runtime parameters of section 2 of the CNI specification.
+#[doc(alias = "RuntimeConf")]
 #[derive(Clone, Debug, PartialEq)]
 pub struct Attachment {
-    /// The container's identity, unique while it is attached.
+    /// The container ID (`CNI_CONTAINERID`), unique while the container is attached.
     pub container_id: String,
-    /// The path of its network namespace. Empty for a `DEL` after the namespace has gone.
+    /// The network namespace path (`CNI_NETNS`). Empty for a `DEL` after the namespace has been deleted.
     pub netns: PathBuf,
-    /// The interface's name inside the namespace, at most 15 bytes.
+    /// The interface name inside the namespace (`CNI_IFNAME`), at most 15 bytes.
     pub ifname: String,
     /// Extra arguments (`CNI_ARGS`), such as `K8S_POD_NAME`.
     pub args: Vec<(String, String)>,
-    /// Values for plugins that announce a capability (`portMappings`, `bandwidth`, `dns`, …), by capability.
+    /// Capability arguments (`portMappings`, `bandwidth`, `dns`, …), passed to the plugins that declare the capability.
     pub capability_args: Map<String, Value>,
 }
 
@@ -45,19 +46,19 @@ impl Attachment {
         let invalid = |message: String| Err(Error::Invalid { message });
         if !is_identifier(&self.container_id) {
             return invalid(format!(
-                "container ID {:?} is not [a-zA-Z0-9][a-zA-Z0-9_.-]*",
+                "container ID {:?} does not match [a-zA-Z0-9][a-zA-Z0-9_.-]*",
                 self.container_id
             ));
         }
         let name = self.ifname.as_str();
         let allowed = |c: char| c != '/' && c != ':' && !c.is_whitespace() && !c.is_control();
         if name.is_empty() || name.len() > 15 || name == "." || name == ".." || !name.chars().all(allowed) {
-            return invalid(format!("{name:?} is not an interface name"));
+            return invalid(format!("invalid interface name {name:?}"));
         }
         let separable = |s: &str| !s.contains([';', '\0']);
         match self.args.iter().find(|(key, value)| !separable(key) || key.contains('=') || !separable(value))
         {
-            Some((key, _)) => invalid(format!("argument {key:?} can't be passed on")),
+            Some((key, _)) => invalid(format!("invalid CNI_ARGS entry {key:?}")),
             None => Ok(()),
         }
     }

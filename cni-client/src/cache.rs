@@ -173,7 +173,7 @@ async fn read(path: &Path) -> Option<Kept> {
     match serde_json::from_slice(&json) {
         Ok(kept) => Some(kept),
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "a cached result is damaged, and its network has to do without");
+            tracing::warn!(path = %path.display(), %error, "ignoring corrupt cached CNI result");
             None
         }
     }

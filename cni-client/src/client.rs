@@ -5,35 +5,37 @@ use crate::convert::in_version;
 use crate::exec::Run;
 use crate::{AddResult, Attachment, Config, Error, NetworkList, Result};
 
-/// Runs the operations of the specification over whole configuration lists.
+/// Runs CNI operations on network configuration lists.
 ///
-/// Operations on one attachment must not overlap; different attachments may run side by side, and plugins that share state
-/// (such as address leases) lock it themselves.
+/// Operations on one attachment must not overlap. Different attachments may run concurrently; plugins that share state
+/// (such as IPAM leases) do their own locking.
+#[doc(alias("CNIConfig", "libcni"))]
 #[derive(Clone, Debug, Default)]
 pub struct Client {
     config: Config,
 }
 
 impl Client {
-    /// A client that finds plugins and keeps results where `config` says.
+    /// Creates a client that uses the plugin and cache directories of `config`.
     pub fn new(config: Config) -> Self {
         Self { config }
     }
 
-    /// Attaches a container: runs the chain in order, each plugin with the result of the one before, and keeps the last result
-    /// for `CHECK` and `DEL`.
+    /// Attaches a container (`ADD`): runs the plugin chain in order, passing each plugin the previous result, and
+    /// caches the final result for `CHECK` and `DEL`.
     ///
-    /// If a plugin fails, what the others made is taken back (`DEL` over the whole list) before the error is returned.
+    /// If a plugin fails, the attachment is rolled back (`DEL` on the whole list) before the error is returned.
     ///
     /// # Errors
     /// Any; see [`Error`].
+    #[doc(alias = "AddNetworkList")]
     pub async fn add(&self, network: &NetworkList, attachment: &Attachment) -> Result<AddResult> {
         attachment.validate()?;
         match self.try_add(network, attachment).await {
             Ok(result) => Ok(result),
             Err(error) => {
                 if let Err(left) = self.detach(network, attachment, None).await {
-                    tracing::warn!(network = network.name, container = attachment.container_id, %left, "taking back a failed ADD");
+                    tracing::warn!(network = network.name, container = attachment.container_id, %left, "failed to roll back a failed CNI ADD");
                 }
                 Err(error)
             }
@@ -55,11 +57,14 @@ impl Client {
         Ok(parsed)
     }
 
-    /// Detaches a container: runs the chain in reverse order with the cached result. The chain is the one that attached it, in the version
-    /// that it had, also when `network` has changed since. Repeating it, or detaching what was never attached, is no error.
+    /// Detaches a container (`DEL`): runs the plugin chain in reverse order with the cached result. It uses the chain
+    /// and CNI version of the `ADD`, even if `network` has changed since. Idempotent: repeating it, or detaching what
+    /// was never attached, is not an error.
     ///
     /// # Errors
-    /// The first plugin's that fails; the plugins before it in the list have not run then, and `DEL` can be repeated.
+    /// The error of the first plugin that fails. The plugins before it in the list have not run, and `DEL` can be
+    /// retried.
+    #[doc(alias = "DelNetworkList")]
     pub async fn del(&self, network: &NetworkList, attachment: &Attachment) -> Result<()> {
         attachment.validate()?;
         let entry = Entry::of(&self.config, &network.name, attachment);
@@ -87,8 +92,8 @@ impl Client {
         Ok(())
     }
 
-    /// Asks every plugin whether the attachment is as its `ADD` left it, with the configuration of that time. Does nothing for lists that
-    /// disable it and for versions before 0.4.0, which have no `CHECK`.
+    /// Runs `CHECK`: asks every plugin whether the attachment is still as `ADD` left it, using the configuration cached
+    /// then. Does nothing for lists that disable it and for versions before 0.4.0, which have no `CHECK`.
     ///
     /// # Errors
     /// [`Error::NotAttached`] without a cached result; [`Error::Plugin`] from a plugin that finds a difference.
@@ -114,10 +119,11 @@ impl Client {
         Ok(())
     }
 
-    /// Asks every plugin whether it could serve an `ADD` now. Does nothing before version 1.1.0, which added `STATUS`.
+    /// Runs `STATUS`: asks every plugin whether it is ready to serve an `ADD`. Does nothing before version 1.1.0, which
+    /// added `STATUS`.
     ///
     /// # Errors
-    /// [`Error::Plugin`] from a plugin that could not.
+    /// [`Error::Plugin`] from a plugin that is not ready.
     pub async fn status(&self, network: &NetworkList) -> Result<()> {
         for plugin in network.plugins.iter().filter(|_| network.at_least("1.1.0")) {
             self.run(&plugin.kind, "STATUS", None, &plugin.request(network, None, None)).await?;
@@ -125,11 +131,12 @@ impl Client {
         Ok(())
     }
 
-    /// Frees what belongs to attachments other than `valid`: detaches those that this client's cache knows, then asks every plugin to free
-    /// the rest. The second part needs version 1.1.0, which added `GC`. Does nothing for lists that disable it.
+    /// Garbage-collects all attachments other than `valid`: detaches those in this client's cache, then sends `GC` to
+    /// every plugin to release the rest. The second step needs version 1.1.0, which added `GC`. Does nothing for lists
+    /// that disable it.
     ///
     /// # Errors
-    /// The first failure; what comes after it is freed all the same.
+    /// The first failure; garbage collection continues past it.
     pub async fn gc(&self, network: &NetworkList, valid: &[Attachment]) -> Result<()> {
         if network.disable_gc {
             return Ok(());
@@ -154,7 +161,7 @@ impl Client {
         freed
     }
 
-    /// The protocol versions a plugin supports.
+    /// Returns the CNI versions that a plugin supports (`VERSION`).
     ///
     /// # Errors
     /// [`Error::PluginMissing`] or [`Error::PluginBroken`].

@@ -1,13 +1,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Where plugins and their results are, and how long a plugin may run.
+/// The plugin directories, the result cache and the plugin timeout.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Folders searched in order for plugin binaries. Default: `/opt/cni/bin`.
+    /// Directories searched in order for plugin binaries. Default: `/opt/cni/bin`.
     pub plugin_dirs: Vec<PathBuf>,
-    /// Where results are kept between `ADD` and `DEL`. Default: `/var/lib/cni`; results go to `results/` in it, in the
-    /// form that other CNI runtimes use.
+    /// Where results are cached between `ADD` and `DEL`. Default: `/var/lib/cni`; results are stored in its `results/`,
+    /// in the format that other CNI runtimes use.
     pub cache_dir: PathBuf,
     /// How long one plugin may run before it is killed. Default: 60 seconds.
     pub plugin_timeout: Duration,

@@ -8,7 +8,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The configuration or a parameter is wrong: a person has to mend it.
+    /// The configuration or a parameter is invalid and has to be corrected.
     #[error("{message}")]
     Invalid {
         /// What is wrong, and where.
@@ -17,7 +17,7 @@ pub enum Error {
     /// There is no network configuration: the node's network is not set up yet. Try again later.
     #[error("no network configuration in {dir}")]
     NotConfigured {
-        /// The folder that was searched.
+        /// The directory that was searched.
         dir: PathBuf,
     },
     /// A plugin of the list is not installed.
@@ -25,43 +25,43 @@ pub enum Error {
     PluginMissing {
         /// The plugin's type.
         plugin: String,
-        /// The folders searched.
+        /// The directories that were searched.
         dirs: Vec<PathBuf>,
     },
-    /// A plugin answered with an error of the specification's section 5.
+    /// A plugin returned an error result (section 5 of the specification).
     #[error("plugin {plugin} failed {command}: {message} (code {code})")]
     Plugin {
         /// The plugin's type.
         plugin: String,
         /// The operation.
         command: &'static str,
-        /// The specification's error code; from 100 on the plugin's own. 11 asks to try again later.
+        /// The CNI error code; codes from 100 are plugin-specific, and 11 means "try again later".
         code: u32,
         /// The plugin's message and details.
         message: String,
     },
-    /// A plugin ended without an answer of the specification's form.
-    #[error("plugin {plugin} broke off {command}: {message}")]
+    /// A plugin exited without a well-formed result or error.
+    #[error("plugin {plugin} returned no valid result for {command}: {message}")]
     PluginBroken {
         /// The plugin's type.
         plugin: String,
         /// The operation.
         command: &'static str,
-        /// How it ended and what it printed.
+        /// How it exited and what it printed.
         message: String,
     },
-    /// A plugin ran too long and was killed.
-    #[error("plugin {plugin} did not finish {command} within {after:?}")]
+    /// A plugin timed out and was killed.
+    #[error("plugin {plugin} timed out on {command} after {after:?}")]
     Deadline {
         /// The plugin's type.
         plugin: String,
         /// The operation.
         command: &'static str,
-        /// How long it was waited for.
+        /// The timeout.
         after: Duration,
     },
     /// `CHECK` without a cached result: the attachment was never added, or already deleted.
-    #[error("{container_id} has no result on network {network}")]
+    #[error("no cached result for container {container_id} on network {network}")]
     NotAttached {
         /// The network's name.
         network: String,
@@ -73,7 +73,7 @@ pub enum Error {
     Io {
         /// What was being done.
         context: String,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }

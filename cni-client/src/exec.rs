@@ -59,7 +59,7 @@ impl Run<'_> {
             return Ok(Value::Null);
         }
         serde_json::from_slice(&output.stdout)
-            .map_err(|e| self.broken(format!("its answer is not JSON: {e}: {}", excerpt(&output.stdout))))
+            .map_err(|e| self.broken(format!("output is not JSON: {e}: {}", excerpt(&output.stdout))))
     }
 
     fn failure(self, output: &Output) -> Error {

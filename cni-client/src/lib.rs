@@ -1,8 +1,8 @@
 //! Attaches containers to networks through [CNI][spec] plugin binaries: it reads network configuration lists and runs their
 //! plugin chains (`ADD`, `CHECK`, `DEL`, `STATUS`, `GC`, `VERSION`).
 //!
-//! It follows the specification's version 1.1.0 and speaks 0.3.0 to 1.1.0 to plugins. It makes no network namespaces and
-//! configures no interfaces itself; that is the plugins' work.
+//! It follows version 1.1.0 of the specification and supports plugins of versions 0.3.0 to 1.1.0. It does not create
+//! network namespaces, and leaves configuring interfaces to the plugins.
 //!
 //! # Example
 //!
@@ -25,9 +25,9 @@
 //! - [`Client`]: the operations of the specification's section 2 over a whole list (`client.rs`).
 //! - [`NetworkList`]: a configuration list, section 1 (`network.rs`); [`Attachment`]: what is attached to it.
 //! - [`AddResult`]: addresses, routes and interfaces, section 5 (`result.rs`).
-//! - `cache.rs` keeps configuration and result of an `ADD` for its `CHECK`, `DEL` and `GC`, which so speak to the plugins that ran, whatever
-//!   has become of the network's configuration; `convert.rs` brings results into the version that a plugin expects; `exec.rs` runs one
-//!   plugin.
+//! - `cache.rs` caches the configuration and result of an `ADD`, so that `CHECK`, `DEL` and `GC` invoke the same
+//!   plugins even if the network configuration has changed; `convert.rs` converts results to the version that a plugin
+//!   expects; `exec.rs` executes one plugin.
 //! - [`Error`]: what went wrong, grouped by the caller's next step.
 //!
 //! [spec]: https://github.com/containernetworking/cni/blob/main/SPEC.md
@@ -48,3 +48,7 @@ pub use config::Config;
 pub use error::{Error, Result};
 pub use network::{NetworkList, Plugin};
 pub use result::{AddResult, Address, Dns, Interface, Route};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

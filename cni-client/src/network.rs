@@ -12,11 +12,12 @@ pub(crate) const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// A network configuration list: a named chain of plugins.
+#[doc(alias("NetworkConfigList", "conflist"))]
 #[derive(Clone, Debug, PartialEq)]
 pub struct NetworkList {
     /// The network's name, unique on the host.
     pub name: String,
-    /// The version of the protocol its plugins are spoken to in.
+    /// The CNI version that its plugins are invoked with.
     pub cni_version: String,
     /// Whether `CHECK` is to be skipped.
     pub disable_check: bool,
@@ -29,7 +30,7 @@ pub struct NetworkList {
 /// One plugin of a chain, as configured.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plugin {
-    /// The name of the binary.
+    /// The plugin's `type`: the name of its binary.
     pub kind: String,
     /// Its whole configuration object.
     pub config: Map<String, Value>,
@@ -48,7 +49,7 @@ impl NetworkList {
         let flag = |field: &str| object.get(field).is_some_and(|v| v == true || v == "true");
         let name = text("name").ok_or_else(|| invalid("error parsing configuration list: no name".into()))?;
         if !is_identifier(&name) {
-            return Err(invalid(format!("{name:?} is not a network name")));
+            return Err(invalid(format!("invalid network name {name:?}")));
         }
         let cni_version = negotiated(&object)?;
         let plugins = match object.get("plugins") {
@@ -65,10 +66,11 @@ impl NetworkList {
         })
     }
 
-    /// Reads the first network of a folder: the `.conflist`, `.conf` or `.json` file that comes first by name.
+    /// Loads the first network configuration in a directory: the `.conflist`, `.conf` or `.json` file that sorts first
+    /// by name.
     ///
     /// # Errors
-    /// [`Error::NotConfigured`] if there is no such file, [`Error::Invalid`] if the first one is wrong.
+    /// [`Error::NotConfigured`] if there is no such file, [`Error::Invalid`] if the first one is invalid.
     pub fn first_in(dir: impl AsRef<Path>) -> Result<Self> {
         let dir = dir.as_ref();
         let path =
@@ -102,7 +104,7 @@ impl Plugin {
     fn parse(config: &Value) -> Result<Self> {
         let invalid = |message: &str| Error::Invalid { message: message.into() };
         let Value::Object(config) = config else {
-            return Err(invalid("a plugin's configuration is not an object"));
+            return Err(invalid("plugin configuration is not a JSON object"));
         };
         let kind = config.get("type").and_then(Value::as_str).unwrap_or_default();
         if kind.is_empty() || kind.contains('/') || kind == ".." {

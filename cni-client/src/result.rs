@@ -3,13 +3,13 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-/// What a chain's `ADD` made: the success result of the specification's section 5.
+/// The result of a successful `ADD` (section 5 of the CNI specification).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AddResult {
-    /// The version of the result's form.
+    /// The CNI version of the result format.
     pub cni_version: String,
-    /// The interfaces made, on the host and in the container.
+    /// The interfaces created, on the host and in the container.
     pub interfaces: Vec<Interface>,
     /// The addresses assigned.
     pub ips: Vec<Address>,
@@ -19,24 +19,25 @@ pub struct AddResult {
     pub dns: Dns,
 }
 
-/// An interface that a plugin made.
+/// An interface that a plugin created.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Interface {
     /// Its name.
     pub name: String,
-    /// Its hardware address.
+    /// Its MAC address.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub mac: String,
     /// Its MTU in bytes; 0 if the plugin does not say.
     #[serde(skip_serializing_if = "is_zero")]
     pub mtu: u32,
-    /// The namespace it is in; empty for the host's.
+    /// Its network namespace; empty for a host interface.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub sandbox: String,
 }
 
 /// An address that a plugin assigned.
+#[doc(alias = "IPConfig")]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Address {
     /// The address with its prefix length.
@@ -63,13 +64,13 @@ pub struct Route {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Dns {
-    /// Servers, best first.
+    /// Nameservers, in order of priority.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nameservers: Vec<IpAddr>,
     /// The local domain.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub domain: String,
-    /// Search domains, first tried first.
+    /// Search domains, in order of priority.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub search: Vec<String>,
     /// Options of `resolv.conf`.

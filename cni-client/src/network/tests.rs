@@ -19,7 +19,7 @@ fn wrong_lists_say_what_is_wrong() {
     let cases = [
         ("{", "error parsing configuration list"),
         (r#"{"cniVersion":"1.0.0","plugins":[{"type":"a"}]}"#, "no name"),
-        (r#"{"cniVersion":"1.0.0","name":"a/b","plugins":[{"type":"a"}]}"#, "not a network name"),
+        (r#"{"cniVersion":"1.0.0","name":"a/b","plugins":[{"type":"a"}]}"#, "invalid network name"),
         (r#"{"cniVersion":"1.0.0","name":"a","plugins":[]}"#, "no plugins in list"),
         (r#"{"cniVersion":"1.0.0","name":"a","plugins":[{}]}"#, "missing or invalid plugin 'type'"),
         (
