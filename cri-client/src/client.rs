@@ -10,11 +10,12 @@ use crate::v1::image_service_client::ImageServiceClient;
 use crate::v1::runtime_service_client::RuntimeServiceClient;
 use crate::{Config, Error, Result, v1};
 
-/// A connection to a container runtime. Clones share it; calls run concurrently, and a lost connection is opened again by
-/// the next call.
+/// A CRI connection to a container runtime. Clones share the connection, calls run concurrently, and the next call
+/// reconnects after a connection loss.
 ///
-/// Every method is one RPC of the specification: it takes and returns the message the specification names, and repeats
-/// nothing. Dropping a call's future cancels the call on the wire; the runtime may have carried it out already.
+/// Every method is one CRI RPC: it takes and returns the specification's messages and never retries. Dropping a call's
+/// future cancels the RPC; the runtime may already have executed it.
+#[doc(alias("RuntimeService", "ImageService"))]
 #[derive(Clone, Debug)]
 pub struct Client {
     runtime: RuntimeServiceClient<Channel>,

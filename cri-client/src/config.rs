@@ -1,13 +1,13 @@
 use std::time::Duration;
 
-/// How long calls may take and how large answers may be.
+/// Timeouts of RPCs and the maximum message size.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// The longest an ordinary call may take. Starting a sandbox may take twice as long, since it sets up a network.
-    /// Default: 2 minutes, the kubelet's `runtimeRequestTimeout`.
+    /// Timeout of an ordinary RPC. `RunPodSandbox` gets twice as long, since it sets up the pod network. Default: 2
+    /// minutes, the kubelet's `runtimeRequestTimeout`.
     pub request_timeout: Duration,
-    /// The longest a pull may take. Default: 30 minutes; a pull that makes no progress is the runtime's to end.
+    /// Timeout of an image pull. Default: 30 minutes; aborting a stalled pull is left to the runtime.
     pub pull_timeout: Duration,
     /// The largest message accepted, in bytes. Default: 16 MiB, the kubelet's limit.
     pub max_message_bytes: usize,

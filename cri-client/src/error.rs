@@ -10,20 +10,20 @@ type Source = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// No runtime answers on the socket: try again later.
-    #[error("no container runtime answers on {socket}")]
+    /// The runtime is unreachable on its socket: retry later.
+    #[error("container runtime is unreachable at {socket}")]
     Unreachable {
         /// The socket that was tried.
         socket: PathBuf,
-        /// What the transport said.
+        /// The transport error.
         source: Source,
     },
-    /// The runtime did not answer in time. The call may still take effect: look before repeating it.
-    #[error("{rpc} was not answered within {after:?}")]
+    /// The RPC timed out. It may still take effect: check the state before retrying.
+    #[error("{rpc} timed out after {after:?}")]
     Deadline {
         /// The RPC's name.
         rpc: &'static str,
-        /// How long it was waited for.
+        /// The timeout.
         after: Duration,
     },
     /// The container, sandbox or image does not exist: nothing is left to stop or remove.
@@ -42,7 +42,7 @@ pub enum Error {
         /// The runtime's message.
         message: String,
     },
-    /// The request is wrong or does not fit the object's state: repeating it unchanged is useless.
+    /// The request is invalid or conflicts with the object's state: do not retry it unchanged.
     #[error("{rpc}: {message}")]
     Invalid {
         /// The RPC's name.
@@ -50,13 +50,14 @@ pub enum Error {
         /// The runtime's message.
         message: String,
     },
-    /// The runtime does not have this RPC: do without it.
+    /// The runtime does not implement this RPC: do without it.
+    #[doc(alias = "Unimplemented")]
     #[error("{rpc} is not implemented by this container runtime")]
     Unsupported {
         /// The RPC's name.
         rpc: &'static str,
     },
-    /// The runtime is there but can't serve now: try again later.
+    /// The runtime is reachable but temporarily unavailable: retry later.
     #[error("{rpc}: {message}")]
     Unavailable {
         /// The RPC's name.
@@ -64,7 +65,7 @@ pub enum Error {
         /// The runtime's message.
         message: String,
     },
-    /// The runtime failed in a way it does not classify; its message is for a person.
+    /// The runtime returned an unclassified error with a human-readable message.
     #[error("{rpc}: {message}")]
     Failed {
         /// The RPC's name.
@@ -72,12 +73,12 @@ pub enum Error {
         /// The runtime's message.
         message: String,
     },
-    /// A streaming session could not be opened, or broke off.
+    /// A streaming session could not be opened or was interrupted.
     #[error("streaming session: {context}")]
     Stream {
         /// What was being done.
         context: String,
-        /// What the transport said, if it said anything.
+        /// The transport error, if any.
         source: Option<Source>,
     },
 }
@@ -104,7 +105,7 @@ impl Error {
         Self::Stream { context: context.into(), source: Some(source.into()) }
     }
 
-    /// Whether the thing asked about does not exist, so that stopping or removing it is done.
+    /// Whether the container, sandbox or image does not exist, so that a stop or removal can count as done.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::NotFound { .. })
     }

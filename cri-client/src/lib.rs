@@ -1,10 +1,11 @@
-//! Speaks the [Container Runtime Interface][cri], version 1, to a container runtime (containerd, CRI-O) over its unix socket.
+//! A client for the [Container Runtime Interface][cri] (CRI v1): talks to a container runtime (containerd, CRI-O) over
+//! its Unix socket.
 //!
-//! A [`Client`] has one method for each RPC of the runtime and image services, with the deadline the kubelet gives it and
-//! an [`Error`] that says what the caller can do. [`streaming`] carries exec and attach sessions and forwarded ports over the
-//! URLs that a runtime hands out for them. The messages of the protocol are in [`v1`], exactly as the specification names them.
+//! A [`Client`] has one method for each RPC of the runtime and image services, with the kubelet's timeout for it and an
+//! [`Error`] that says what the caller can do. [`streaming`] implements exec, attach and port-forward over the
+//! streaming URLs that a runtime returns. The protocol's messages are in [`v1`], under the specification's names.
 //!
-//! This crate does not decide anything: it starts no pods of its own, retries nothing and knows no Kubernetes types.
+//! This crate contains no policy: it starts no pods of its own, never retries and uses no Kubernetes types.
 //!
 //! # Example
 //!
@@ -24,8 +25,8 @@
 //!
 //! - [`Client`]: the connection and its calls (`client.rs`); [`Config`]: deadlines and size limits.
 //! - [`Error`]: what went wrong, grouped by the caller's next step.
-//! - [`streaming`]: stdin, stdout, stderr, resize and exit status over a WebSocket; ports of a sandbox over SPDY, either side of
-//!   which [`streaming::spdy`] speaks.
+//! - [`streaming`]: stdin, stdout, stderr, resize and exit status over a WebSocket; port-forward over SPDY, whose
+//!   client and server are in [`streaming::spdy`].
 //! - [`v1`]: the generated messages; with the feature `server` also the traits that a runtime implements.
 //!
 //! [cri]: https://github.com/kubernetes/cri-api
@@ -41,3 +42,7 @@ pub use client::{Client, Events};
 pub use config::Config;
 pub use error::{Error, Result};
 pub use r#gen::runtime_v1 as v1;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -26,8 +26,8 @@ const LINGER: Duration = Duration::from_secs(30);
 /// How long the end of the data waits for the runtime's word on why. Runtimes end the data first.
 const LAST_WORD: Duration = Duration::from_secs(5);
 
-/// A connection to a port of a sandbox; shutting it down ends its one direction. Where nothing listens, the runtime says so only after
-/// the connection was opened: then reading it fails with the runtime's words.
+/// A port-forward connection to a sandbox; shutting it down closes only the write direction. If nothing listens on the
+/// port, the runtime reports that only after the connection is open: reading then fails with the runtime's message.
 pub struct Forwarded {
     data: DuplexStream,
     /// What the runtime says at the end; taken when it has been heard.
@@ -44,7 +44,8 @@ impl fmt::Debug for Forwarded {
 /// Connects to `port` of the sandbox behind `url`, an `http` URL from [`crate::Client::port_forward`].
 ///
 /// # Errors
-/// [`Error::Stream`] if the URL is not of that form, nobody answers, or the runtime speaks no SPDY.
+/// [`Error::Stream`] if the URL is not of that form, the runtime is unreachable, or it does not support SPDY.
+#[doc(alias = "port_forward")]
 pub async fn forward(url: &str, port: u16) -> Result<Forwarded> {
     let host = authority(url)?;
     let tcp =
@@ -52,7 +53,7 @@ pub async fn forward(url: &str, port: u16) -> Result<Forwarded> {
     forward_over(tcp, url, port).await
 }
 
-/// The same over a connection that the caller made.
+/// Connects to `port` of the sandbox behind the port-forward URL `url`, over a connection that the caller opened.
 ///
 /// # Errors
 /// As [`forward`].
@@ -61,7 +62,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let session = upgrade(connection, url).await?;
-    let refused = |e| Error::stream(format!("opening port {port} behind {url}"), e);
+    let refused = |e| Error::stream(format!("forwarding port {port} through {url}"), e);
     let port = port.to_string();
     let headers = |kind| [("streamtype", kind), ("port", port.as_str()), ("requestid", "0")].into();
     let (errors, nothing) = session.open(headers("error")).await.map_err(refused)?.split();
@@ -118,7 +119,7 @@ where
     tokio::spawn(driver.with_upgrades());
     let answer = sender.send_request(request).await.map_err(|e| Error::stream(context(), e))?;
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Err(Error::stream(context(), format!("the runtime answered {}", answer.status())));
+        return Err(Error::stream(context(), format!("runtime responded with {}", answer.status())));
     }
     let upgraded = hyper::upgrade::on(answer).await.map_err(|e| Error::stream(context(), e))?;
     Ok(Session::client(TokioIo::new(upgraded)))

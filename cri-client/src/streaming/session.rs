@@ -34,26 +34,26 @@ pub enum Exit {
     Failed(String),
 }
 
-/// An open session. Streams that were not asked for stay silent. Dropping `stdin` tells the command that its input has ended,
-/// if the runtime speaks `v5.channel.k8s.io`. Dropping every part closes the connection; while one is left, the session goes on.
+/// An open exec or attach session. Streams that were not requested carry no data. Dropping `stdin` sends EOF to the
+/// command if the runtime supports `v5.channel.k8s.io`. The connection closes once all fields have been dropped.
 #[derive(Debug)]
 pub struct Session {
     /// The command's standard input.
     pub stdin: DuplexStream,
-    /// The command's standard output; with a terminal also its standard error.
+    /// The command's standard output; with a TTY also its standard error.
     pub stdout: DuplexStream,
     /// The command's standard error.
     pub stderr: DuplexStream,
-    /// Tells the runtime the terminal's size.
+    /// Sends terminal resize events to the runtime.
     pub resize: mpsc::Sender<TerminalSize>,
-    /// How the command ended. An error of the receiver means that the connection broke first.
+    /// The command's exit status. A receive error means that the connection was lost first.
     pub exit: oneshot::Receiver<Exit>,
 }
 
 /// Opens the session behind `url`, an `http` URL from [`crate::Client::exec`] or [`crate::Client::attach`].
 ///
 /// # Errors
-/// [`Error::Stream`] if the URL is not of that form, nobody answers, or the runtime speaks no WebSocket.
+/// [`Error::Stream`] if the URL is not of that form, the runtime is unreachable, or it does not support WebSocket.
 pub async fn open(url: &str) -> Result<Session> {
     let host = authority(url)?;
     let tcp =
@@ -61,8 +61,8 @@ pub async fn open(url: &str) -> Result<Session> {
     open_over(tcp, url).await
 }
 
-/// Opens the session behind `url` over a connection that the caller made, for a runtime in another network namespace or
-/// behind a tunnel.
+/// Opens the exec or attach session at `url` over a connection that the caller opened, for a runtime in another network
+/// namespace or behind a tunnel.
 ///
 /// # Errors
 /// As [`open`].

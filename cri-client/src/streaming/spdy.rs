@@ -1,12 +1,13 @@
-//! SPDY/3.1 as Kubernetes speaks it, after an upgrade of an HTTP/1.1 connection: many streams over one connection, each with headers.
+//! SPDY/3.1 as Kubernetes uses it after an HTTP/1.1 upgrade: streams multiplexed over one connection, each with
+//! headers.
 //!
-//! A [`Session`] is either side of it. Streams are opened by the client, and each direction ends by itself; one that is dropped
-//! before that is reset.
+//! A [`Session`] is the client or the server side. The client opens streams, and each direction is closed independently
+//! (half-close); a stream that is dropped before that is reset.
 //!
-//! **Limits.** The one implementation that everybody else uses sends no window updates and looks at none, so a window would stand
-//! still after 64 KiB. What bounds memory instead: a session keeps 4 MiB of data that nobody has taken yet, and reads no further while
-//! it is that much; 2048 streams, more are refused; 16 KiB of headers in a frame, packed or unpacked. What breaks a rule of the protocol
-//! ends the connection.
+//! **Limits.** There is no flow control: the implementation that everyone else uses neither sends nor honours window
+//! updates, so a window would stall after 64 KiB. Memory is bounded instead: a session buffers 4 MiB of unread data and
+//! stops reading while the buffer is full; streams beyond 2048 are refused; a frame may have 16 KiB of headers,
+//! compressed or decompressed. A protocol violation closes the connection.
 
 mod codec;
 mod dictionary;

@@ -142,10 +142,10 @@ impl Decoder {
             return Ok(self.piece(Rest { id: word, len, is_last }, input));
         }
         if word >> 16 != u32::from(VERSION | 1 << 15) {
-            return Err(Malformed("a frame of another version than 3"));
+            return Err(Malformed("unsupported SPDY version, expected 3"));
         }
         if len > MAX_CONTROL {
-            return Err(Malformed("a control frame of more than 16 KiB"));
+            return Err(Malformed("control frame exceeds 16 KiB"));
         }
         if input.len() < 8 + len {
             return Ok(None);
@@ -170,7 +170,7 @@ impl Decoder {
     }
 
     fn control(&mut self, kind: u16, is_last: bool, mut payload: Bytes) -> Result<Frame, Malformed> {
-        const SHORT: Malformed = Malformed("a control frame that is too short");
+        const SHORT: Malformed = Malformed("control frame is too short");
         let mut number = || payload.try_get_u32().map_err(|_| SHORT);
         Ok(match kind {
             SYN_STREAM => {
@@ -200,7 +200,7 @@ impl Decoder {
     }
 
     fn unpack(&mut self, mut block: &[u8]) -> Result<Headers, Malformed> {
-        const BROKEN: Malformed = Malformed("headers that can't be unpacked");
+        const BROKEN: Malformed = Malformed("failed to decompress headers");
         let mut plain = Vec::with_capacity(MAX_CONTROL);
         while !block.is_empty() {
             let before = self.unpacker.total_in();
@@ -213,7 +213,7 @@ impl Decoder {
                 }
                 Err(_) => return Err(BROKEN),
                 Ok(_) if plain.len() == plain.capacity() => {
-                    return Err(Malformed("more than 16 KiB of headers"));
+                    return Err(Malformed("headers exceed 16 KiB"));
                 }
                 Ok(_) if taken == 0 => return Err(BROKEN),
                 Ok(_) => {}

@@ -23,7 +23,7 @@ const DATA_QUEUE: usize = 8;
 /// Bytes written at once.
 const BATCH: usize = 64 << 10;
 
-/// One side of a connection that carries streams. Dropping it closes the connection and resets what is open.
+/// One side of a SPDY connection. Dropping it closes the connection and resets all open streams.
 #[derive(Debug)]
 pub struct Session {
     shared: Arc<Shared>,
@@ -32,12 +32,12 @@ pub struct Session {
 }
 
 impl Session {
-    /// The side that was asked for the upgrade.
+    /// Starts the server side of a session on an upgraded connection.
     pub fn server(connection: impl AsyncRead + AsyncWrite + Send + 'static) -> Self {
         Self::start(connection, 2)
     }
 
-    /// The side that asked for the upgrade.
+    /// Starts the client side of a session on an upgraded connection.
     pub fn client(connection: impl AsyncRead + AsyncWrite + Send + 'static) -> Self {
         Self::start(connection, 1)
     }
@@ -52,15 +52,15 @@ impl Session {
         Self { shared, opened, _running: AbortOnDropHandle::new(running) }
     }
 
-    /// The next stream that the other side opens; `None` when the connection is over.
+    /// Accepts the next stream that the peer opens; `None` once the connection is closed.
     pub async fn accept(&mut self) -> Option<Stream> {
         self.opened.recv().await
     }
 
-    /// Opens a stream and waits until the other side has taken it.
+    /// Opens a stream and waits until the peer has accepted it.
     ///
     /// # Errors
-    /// [`Ended`] if it refuses, or the connection is over.
+    /// [`Ended`] if the peer refuses the stream or the connection is closed.
     pub async fn open(&self, headers: Headers) -> Result<Stream, Ended> {
         let (taken, reply) = oneshot::channel();
         let stream = Shared::open(&self.shared, headers, taken)?;
@@ -157,7 +157,9 @@ impl Shared {
     }
 
     fn answer(&self, frame: Frame) -> Result<(), Malformed> {
-        self.control.try_send(frame).map_err(|_| Malformed("more requests than answers are read"))
+        self.control
+            .try_send(frame)
+            .map_err(|_| Malformed("control frame queue is full: peer is not reading replies"))
     }
 }
 
@@ -257,7 +259,7 @@ impl Shared {
     ) -> Result<Option<Stream>, Malformed> {
         let mut streams = self.streams.lock();
         if id % 2 == streams.next % 2 || id <= streams.newest {
-            return Err(Malformed("a stream with a number that is not its turn"));
+            return Err(Malformed("stream ID is out of sequence"));
         }
         streams.newest = id;
         if streams.inboxes.len() >= MAX_STREAMS {

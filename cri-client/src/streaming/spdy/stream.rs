@@ -10,7 +10,7 @@ use super::session::Shared;
 /// Bytes read at once, and sent in one frame.
 const PIECE: usize = 32 << 10;
 
-/// The other side has reset the stream, or the connection is over.
+/// The peer reset the stream, or the connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the stream has been reset")]
 #[non_exhaustive]
@@ -23,7 +23,7 @@ pub(super) enum Event {
     End,
 }
 
-/// A stream of a [`Session`](super::Session). Dropped before this side has ended it, it is reset.
+/// A stream of a [`Session`](super::Session). Dropping it before this side has finished it resets it.
 #[derive(Debug)]
 pub struct Stream {
     headers: Headers,
@@ -31,14 +31,14 @@ pub struct Stream {
     writer: Writer,
 }
 
-/// What the other side sends.
+/// The read half of a stream.
 #[derive(Debug)]
 pub struct Reader {
     events: mpsc::UnboundedReceiver<Event>,
     _membership: Arc<Membership>,
 }
 
-/// What this side sends.
+/// The write half of a stream.
 #[derive(Debug)]
 pub struct Writer(Arc<Membership>);
 
@@ -67,26 +67,27 @@ impl Stream {
         Self { headers, reader: Reader { events, _membership: membership }, writer }
     }
 
-    /// Its number in the session: odd when the client has opened it.
+    /// The stream ID: odd if the client opened the stream.
     pub fn id(&self) -> u32 {
         self.writer.0.id
     }
 
-    /// What the side that opened it said about it.
+    /// The headers that the stream was opened with.
     pub fn headers(&self) -> &Headers {
         &self.headers
     }
 
-    /// Both halves.
+    /// Splits the stream into its read and write halves.
     pub fn split(self) -> (Reader, Writer) {
         (self.reader, self.writer)
     }
 
-    /// Joins it with a connection: what ends on one side ends on the other, each direction by itself. Returns when both directions have
-    /// ended or the stream is reset.
+    /// Copies data in both directions between the stream and `connection`, propagating half-closes. Returns when both
+    /// directions are closed or the stream is reset.
     ///
     /// # Errors
-    /// That of reading from `connection`; the stream is reset then.
+    /// A read error of `connection`; the stream is then reset.
+    #[doc(alias = "copy_bidirectional")]
     pub async fn carry(self, connection: impl AsyncRead + AsyncWrite) -> std::io::Result<()> {
         let Self { mut reader, writer, .. } = self;
         let (from, mut to) = tokio::io::split(connection);
@@ -132,7 +133,7 @@ async fn send(mut from: impl AsyncRead + Unpin, writer: Writer) -> std::io::Resu
 }
 
 impl Reader {
-    /// The next piece; `None` when the other side has ended the stream.
+    /// Reads the next chunk; `None` once the peer has finished the stream.
     ///
     /// # Errors
     /// [`Ended`] after a reset.
@@ -151,18 +152,18 @@ impl Reader {
 }
 
 impl Writer {
-    /// Sends a piece; waits while the connection is slower.
+    /// Writes a chunk, waiting while the connection applies backpressure.
     ///
     /// # Errors
-    /// [`Ended`] when the connection is over.
+    /// [`Ended`] if the connection is closed.
     pub async fn write(&self, data: impl Into<Bytes>) -> Result<(), Ended> {
         self.0.session.send(Frame::Data { id: self.0.id, data: data.into(), is_last: false }).await
     }
 
-    /// Ends this direction.
+    /// Closes the write direction (half-close).
     ///
     /// # Errors
-    /// [`Ended`] when the connection is over.
+    /// [`Ended`] if the connection is closed.
     pub async fn finish(self) -> Result<(), Ended> {
         self.0.session.send(Frame::Data { id: self.0.id, data: Bytes::new(), is_last: true }).await?;
         self.0.session.finished(self.0.id);

@@ -95,13 +95,13 @@ fn what_is_malformed_or_too_much_is_refused() {
         .encode(&Frame::Open { id: 1, headers: [("a", value.as_str())].into(), is_last: false }, &mut long);
     assert!(long.len() < 500, "it gets past the limit of packed bytes");
     let cases = [
-        (bytes("80020006 00000004 00000007"), "a frame of another version than 3"),
-        (bytes("80030001 00004001"), "a control frame of more than 16 KiB"),
-        (bytes("80030006 00000002 0000"), "a control frame that is too short"),
-        (bytes("80030001 00000005 00000001 00"), "a control frame that is too short"),
-        (bytes("80030001 0000000e 00000001 00000000 0000 ffffffff"), "headers that can't be unpacked"),
-        (bytes("80030002 00000004 00000001"), "headers that can't be unpacked"),
-        (long, "more than 16 KiB of headers"),
+        (bytes("80020006 00000004 00000007"), "unsupported SPDY version, expected 3"),
+        (bytes("80030001 00004001"), "control frame exceeds 16 KiB"),
+        (bytes("80030006 00000002 0000"), "control frame is too short"),
+        (bytes("80030001 00000005 00000001 00"), "control frame is too short"),
+        (bytes("80030001 0000000e 00000001 00000000 0000 ffffffff"), "failed to decompress headers"),
+        (bytes("80030002 00000004 00000001"), "failed to decompress headers"),
+        (long, "headers exceed 16 KiB"),
     ];
     for (mut input, expected) in cases {
         let shown = format!("{input:?}");
