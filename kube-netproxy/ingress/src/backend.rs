@@ -14,9 +14,9 @@ use k8s_openapi::api::networking::v1::IngressServiceBackend;
 pub struct Backend {
     /// `namespace/service:port`.
     pub name: String,
-    /// Ready endpoints, or if there are none, those that still serve while they end.
+    /// The ready endpoints or, if there are none, the terminating endpoints that are still serving.
     pub endpoints: Vec<SocketAddr>,
-    /// Whether they speak HTTP/2 without being asked.
+    /// Whether the endpoints use HTTP/2 with prior knowledge (h2c).
     pub http2: bool,
     /// Whether the Service exists, and has the port.
     pub(crate) has_port: bool,

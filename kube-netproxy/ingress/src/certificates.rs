@@ -16,10 +16,10 @@ use crate::Error;
 use crate::gateway::names;
 use crate::routes::host_name;
 
-/// A certificate with its chain and its key, PEM.
+/// A TLS certificate chain and its private key, in PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// The certificate, and after it those that vouch for it.
+    /// The leaf certificate, followed by its issuers.
     pub cert_pem: String,
     /// Its private key.
     pub key_pem: String,
@@ -40,7 +40,7 @@ pub(crate) fn certified(cert: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, Er
     let chain: Vec<_> =
         CertificateDer::pem_slice_iter(cert).collect::<Result<_, _>>().map_err(|error| wrong(&error))?;
     if chain.is_empty() {
-        return Err(Error::Certificate("there is no certificate".into()));
+        return Err(Error::Certificate("no certificate found".into()));
     }
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| wrong(&error))?;
     let certified = CertifiedKey::from_der(chain, key, &default_provider());

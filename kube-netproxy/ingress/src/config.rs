@@ -8,37 +8,43 @@ use crate::Identity;
 /// Settings of an [`IngressProxy`](crate::IngressProxy).
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// What `spec.controller` of the IngressClasses says that are served here. Default: `cluster.local/ingress`.
+    /// The controller name: IngressClasses with this `spec.controller` are served. Default: `cluster.local/ingress`.
     pub controller: String,
     /// Whether Ingresses without any class are served too. Default: false.
     pub classless: bool,
-    /// Whether Gateways are served too, whose classes name the same controller. The client then also has to read namespaces and the kinds of
-    /// `gateway.networking.k8s.io`, and to write their status; a cluster may lack these kinds. Default: false.
+    /// Whether Gateways whose GatewayClass names the same controller are served too. The client then also needs
+    /// permission to read namespaces and the `gateway.networking.k8s.io` kinds, and to update their status; the cluster
+    /// need not have these CRDs. Default: false.
     pub gateways: bool,
-    /// An address of this machine that Services can lead to. With one, each Gateway gets an address of its own and may listen on any port.
-    /// The client then also has to create, patch and delete Services and EndpointSlices, and no other proxy may serve the same
-    /// controller. Default: none.
+    /// A local address that Services can use as an endpoint. If set, each Gateway gets its own address and may listen
+    /// on any port. The client then also needs permission to create, patch and delete Services and EndpointSlices, and
+    /// no other proxy may use the same controller name. Default: none.
     pub gateway_endpoint: Option<IpAddr>,
-    /// Whether the proxy's sockets at [`Config::gateway_endpoint`] are listed in the EndpointSlice `kube-system/cluster-ingress`, by which
-    /// `kube-netproxy` takes them for a pod in network policies. Default: false.
+    /// Whether the proxy's sockets at [`Config::gateway_endpoint`] are published in the EndpointSlice
+    /// `kube-system/cluster-ingress`, so that `kube-netproxy` treats them as a pod in network policies. Default: false.
     pub announce: bool,
-    /// Where clients reach this proxy: told in each Ingress's status, and in each Gateway's. Default: none, nothing is told.
+    /// The proxy's external addresses, published in the status of each Ingress and Gateway. Default: none, nothing is
+    /// published.
     pub addresses: Vec<IpAddr>,
-    /// The certificate for names that no Ingress has one for. Default: none, such connections are refused.
+    /// The default certificate, for host names that no Ingress has a certificate for. Default: none, such connections
+    /// are refused.
+    #[doc(alias = "default_certificate")]
     pub fallback: Option<Identity>,
-    /// Connections at a time, WebSockets among them; more wait. Default: 4096.
+    /// Maximum concurrent connections, including WebSockets; further ones wait. Default: 4096.
     pub connections: usize,
-    /// Bytes of a request's head. Default: 64 KiB.
+    /// Maximum size of a request head (request line and headers), in bytes. Default: 64 KiB.
     pub head_bytes: usize,
-    /// Time for a TLS handshake, and for a request's head from the end of the one before. Default: 60 s.
+    /// Timeout for the TLS handshake, and for a request head, counted from the end of the previous request. Default: 60
+    /// s.
     pub idle_timeout: Duration,
-    /// Time for an endpoint to accept a connection. Default: 5 s.
+    /// Timeout for connecting to an endpoint. Default: 5 s.
     pub connect_timeout: Duration,
-    /// Time for an endpoint to begin its answer; it begins anew if some of the request's body has passed in it. Default: 60 s.
+    /// Timeout for an endpoint to start its response; it restarts if part of the request body was sent meanwhile.
+    /// Default: 60 s.
     pub response_timeout: Duration,
-    /// Time for requests under way to end after the shutdown. Default: 10 s.
+    /// Grace period for in-flight requests after shutdown. Default: 10 s.
     pub drain: Duration,
-    /// Whether every request is told, at the level `info` of the target `ingress::access`. Default: true.
+    /// Whether every request is logged, at level `info` with the target `ingress::access`. Default: true.
     pub access_log: bool,
 }
 
@@ -63,11 +69,11 @@ impl Default for Config {
     }
 }
 
-/// What went wrong.
+/// An error of the ingress proxy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A certificate or its key cannot be used; hand in another one.
-    #[error("unusable certificate: {0}")]
+    /// A certificate or its key is invalid; supply another one.
+    #[error("invalid certificate: {0}")]
     Certificate(String),
 }

@@ -39,7 +39,7 @@ impl Conversation {
             this.converse(stream).await
         };
         if let Err(error) = held.await {
-            tracing::debug!(%peer, %error, "a connection ended early");
+            tracing::debug!(%peer, %error, "client connection failed");
         }
     }
 

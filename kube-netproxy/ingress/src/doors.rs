@@ -54,7 +54,7 @@ impl Doors {
         let mut worked = true;
         for front in fronts {
             if let Err(error) = self.lead_here(front, writer).await {
-                tracing::warn!(service = %front.key, %error, "cannot give a Gateway its address");
+                tracing::warn!(service = %front.key, %error, "failed to assign an address to Gateway");
                 worked = false;
             }
         }
@@ -118,7 +118,7 @@ impl Doors {
             return Ok(socket.port);
         }
         if self.open.len() >= MOST {
-            return Err(format!("Gateways have {MOST} ports already").into());
+            return Err(format!("limit of {MOST} Gateway ports reached").into());
         }
         let (listener, end) = (TcpListener::bind((self.ip, 0)).await?, CancellationToken::new());
         let (port, certificates) = (listener.local_addr()?.port(), Arc::<Certificates>::default());

@@ -32,7 +32,8 @@ const GATHER: Duration = Duration::from_millis(10);
 /// When a status that could not be written is tried again.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Serves the Ingresses of a cluster.
+/// An ingress controller and reverse proxy for a cluster's Ingresses and, optionally, its Gateways.
+#[doc(alias = "IngressController")]
 pub struct IngressProxy {
     client: Client,
     config: Config,
@@ -49,11 +50,12 @@ impl fmt::Debug for IngressProxy {
 }
 
 impl IngressProxy {
-    /// A proxy that does nothing until it is run. The client has to read Ingresses, their classes, Services, EndpointSlices and Secrets
-    /// (those of type `kubernetes.io/tls`, and those that annotations name), and to write events and the status of Ingresses.
+    /// Creates a proxy, which does nothing until it is run. The client needs permission to read Ingresses,
+    /// IngressClasses, Services, EndpointSlices and Secrets (those of type `kubernetes.io/tls` and those named in
+    /// annotations), and to write Events and Ingress status.
     ///
     /// # Errors
-    /// [`Error::Certificate`] for the fallback.
+    /// [`Error::Certificate`] if [`Config::fallback`] is invalid.
     pub fn new(client: Client, config: Config) -> Result<Self, Error> {
         let fallback = config.fallback.as_ref();
         let fallback =
@@ -69,28 +71,29 @@ impl IngressProxy {
         })
     }
 
-    /// Lets connections live on these runtimes in turn, each on one from beginning to end, with connections to endpoints of that runtime's own.
-    /// Best is one thread for each processor with a runtime of its own: a request then waits for no other thread. The runtimes have to outlast
-    /// the proxy. Default: all connections live where the proxy is run.
+    /// Distributes connections round-robin over these runtimes. Each connection stays on one runtime, which has its own
+    /// upstream connection pool. One single-threaded runtime per CPU works best: a request then never waits for another
+    /// thread. The runtimes must outlive the proxy. Default: all connections use the runtime that runs the proxy.
     #[must_use]
     pub fn on(mut self, runtimes: Vec<Handle>) -> Self {
         self.runtimes = runtimes;
         self
     }
 
-    /// What it counts.
+    /// The proxy's metrics.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         self.metrics.clone()
     }
 
-    /// Becomes true when all Ingresses that there are can be served.
+    /// Becomes true once all existing Ingresses can be served.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
 
-    /// Serves plain HTTP on one socket and HTTPS on the other, where there is one, until `shutdown`, and then lets requests under way end for a while.
+    /// Serves HTTP on one listener and HTTPS on the other, each optional, until `shutdown`; then drains in-flight
+    /// requests for up to [`Config::drain`].
     pub fn run(
         self,
         http: Option<TcpListener>,

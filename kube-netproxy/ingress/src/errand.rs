@@ -49,14 +49,14 @@ impl Errand<'_> {
         let upgrade = protocol.is_some().then(|| hyper::upgrade::on(&mut request));
         let (mut head, body) = request.into_parts();
         if head.method == Method::CONNECT || self.rewrite(&mut head, protocol, backend).is_none() {
-            return say(StatusCode::BAD_REQUEST, "this cannot be asked of a service");
+            return say(StatusCode::BAD_REQUEST, "the request cannot be proxied");
         }
         let (body, moved) = watched(body, self.copies);
         let mut sent = pin!(self.visitor.pool.send(backend, Request::from_parts(head, body)));
         loop {
             match timeout(self.patience, sent.as_mut()).await {
                 Ok(Some(response)) => return finish(response, upgrade, self.visitor),
-                Ok(None) => return say(StatusCode::BAD_GATEWAY, "the service cannot be reached"),
+                Ok(None) => return say(StatusCode::BAD_GATEWAY, "the service is unreachable"),
                 Err(_) if moved.as_ref().is_some_and(|moved| moved.swap(false, Ordering::Relaxed)) => {}
                 Err(_) => return too_late(),
             }
@@ -83,7 +83,7 @@ impl Errand<'_> {
 }
 
 pub(crate) fn too_late() -> Answer {
-    say(StatusCode::GATEWAY_TIMEOUT, "the service does not answer in time")
+    say(StatusCode::GATEWAY_TIMEOUT, "the service timed out")
 }
 
 fn watched(body: Incoming, copies: Vec<Copier>) -> (Sent, Option<Moved>) {
@@ -102,7 +102,7 @@ fn finish(mut response: Response<Incoming>, client: Option<OnUpgrade>, visitor: 
         return response.map(Either::Left);
     }
     let Some(client) = client else {
-        return say(StatusCode::BAD_GATEWAY, "the service changed the protocol without being asked");
+        return say(StatusCode::BAD_GATEWAY, "the service switched protocols without an upgrade request");
     };
     tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response), visitor.clone()));
     response.map(|_| Either::Right(Full::default()))

@@ -76,7 +76,7 @@ impl Forwarder {
             Some(Taker::Ingress(backend, guards)) => {
                 (Box::pin(self.guarded(visitor, &named, (&backend, &guards), request)).await, Some(backend))
             }
-            None => (say(StatusCode::NOT_FOUND, "no Ingress has a rule for this"), None),
+            None => (say(StatusCode::NOT_FOUND, "no Ingress rule matches the request"), None),
         };
         let (status, took) = (answer.status().as_u16(), started.elapsed());
         visitor.counts.answered(status, took);
@@ -116,9 +116,9 @@ impl Forwarder {
             Refusal::Closed => {
                 (StatusCode::SERVICE_UNAVAILABLE, "this Ingress is not served, see its events", None)
             }
-            Refusal::Forbidden => (StatusCode::FORBIDDEN, "not from this address", None),
+            Refusal::Forbidden => (StatusCode::FORBIDDEN, "source address not allowed", None),
             Refusal::Unauthorized(challenge) => {
-                (StatusCode::UNAUTHORIZED, "a password is needed", Some((WWW_AUTHENTICATE, challenge)))
+                (StatusCode::UNAUTHORIZED, "authentication required", Some((WWW_AUTHENTICATE, challenge)))
             }
             Refusal::PlainHttp => {
                 let location = over_https(host, self.https_port.load(Ordering::Relaxed), uri);

@@ -1,10 +1,10 @@
-//! Serves Kubernetes Ingresses and Gateways: HTTP and HTTPS from outside to Services.
+//! An ingress controller for Kubernetes Ingresses and Gateways: proxies external HTTP and HTTPS traffic to Services.
 //!
-//! [`Routes`] says which backend a request goes to, a pure function of the objects. [`IngressProxy`] keeps them
-//! up to date from a cluster, speaks HTTP/1.1, HTTP/2 and TLS on sockets that the caller opened, and tells in
-//! each Ingress's status where it answers. With [`Config::gateways`] it does the same for the Gateway API.
+//! [`Routes`] maps a request to a backend, as a pure function of the API objects. [`IngressProxy`] watches a cluster to
+//! keep the routes up to date, serves HTTP/1.1, HTTP/2 and TLS on listeners that the caller opened, and publishes its
+//! addresses in each Ingress's status. With [`Config::gateways`] it also implements the Gateway API.
 //!
-//! For Ingresses it does not rewrite paths, which routes of Gateways do, and it does not limit rates.
+//! It does no rate limiting, and rewrites paths only for Gateway routes, not for Ingresses.
 //!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -23,63 +23,64 @@
 //! # Rules
 //! - An Ingress is served if its class names [`Config::controller`]; one without a class only with
 //!   [`Config::classless`].
-//! - A host counts more than a wildcard (`*.example.com`, for one label), and that more than a rule without a
-//!   host. Then the longest path counts most, and `Exact` more than `Prefix`. `ImplementationSpecific` is
-//!   `Prefix`. Of two Ingresses with the same rule the older one has it.
-//! - A default backend gets what no path of its Ingress's hosts takes; that of an Ingress without hosts,
-//!   everything that is left.
-//! - Requests go to the endpoints themselves, in turn. One that finds nobody there goes to the next. One that
-//!   meets a kept connection as it closes is sent again, if it has no body and its method is idempotent.
-//! - A port with the `appProtocol` `kubernetes.io/h2c` is spoken to in HTTP/2, as gRPC needs. WebSockets pass
-//!   through; `CONNECT` and upgrades to HTTP/2 do not.
-//! - `X-Forwarded-For`, `-Host` and `-Proto` say what was seen here; what a client says of itself in them is
-//!   dropped.
-//! - A Secret that makes no sense leaves the certificate as it was. Connections that exist keep theirs.
-//! - 404: no rule takes it. 503: the Service has no endpoints. 502: none can be reached. 504: no answer in
-//!   time.
-//! - A connection stays on one thread if [`IngressProxy::on`] names runtimes that have one each. A request then
-//!   takes less of the kernel's time than where threads take work from each other.
+//! - An exact host takes precedence over a wildcard (`*.example.com`, matching one label), and a wildcard over a rule
+//!   without a host. Then the longest path wins, and `Exact` wins over `Prefix`. `ImplementationSpecific` is treated as
+//!   `Prefix`. If two Ingresses have the same rule, the older one wins.
+//! - A default backend receives the requests for its Ingress's hosts that match no path; that of an Ingress without
+//!   hosts receives all remaining requests.
+//! - Requests go directly to the endpoints, round-robin. If an endpoint is unreachable, the next one is tried. A
+//!   request that hits a pooled connection as it closes is retried if it has no body and its method is idempotent.
+//! - A port with `appProtocol: kubernetes.io/h2c` is proxied over HTTP/2, as gRPC requires. WebSockets are proxied;
+//!   `CONNECT` and upgrades to HTTP/2 are not.
+//! - `X-Forwarded-For`, `-Host` and `-Proto` are set by the proxy; values sent by the client are dropped.
+//! - If a Secret becomes invalid, the previous certificate stays in use. Established connections keep theirs.
+//! - 404: no rule matches. 503: the Service has no endpoints. 502: no endpoint is reachable. 504: the response timed
+//!   out.
+//! - A connection stays on one thread if [`IngressProxy::on`] is given single-threaded runtimes. A request then takes
+//!   less system CPU time than on a work-stealing runtime.
 //!
 //! # Annotations
-//! - Honoured are ingress-nginx's `auth-type: basic` with `auth-secret`, `auth-secret-type` and `auth-realm`;
-//!   `allowlist-source-range`, `whitelist-source-range`, `denylist-source-range` and `satisfy`; and `ssl-redirect`
-//!   and `force-ssl-redirect` of any controller.
-//! - An Ingress with another access annotation of a known controller (client certificates, external authentication,
-//!   middlewares, plugins, snippets), or with one that is invalid, keeps its rules and answers 503 to them.
-//! - A path that a backend may take for a guarded one (`//admin`, `/x/../admin`, `/%61dmin`) has to pass that guard too.
-//! - Events name these annotations, those that are ignored, and Services and Secrets that are missing.
+//! - Supported: ingress-nginx's `auth-type: basic` with `auth-secret`, `auth-secret-type` and `auth-realm`;
+//!   `allowlist-source-range`, `whitelist-source-range`, `denylist-source-range` and `satisfy`; and `ssl-redirect` and
+//!   `force-ssl-redirect` of any controller.
+//! - An Ingress with any other access-control annotation of a known controller (client certificates, external
+//!   authentication, middlewares, plugins, snippets), or with an invalid one, fails closed: its rules still match and
+//!   return 503.
+//! - A path that a backend might normalize to a protected one (`//admin`, `/x/../admin`, `/%61dmin`) must pass that
+//!   path's access control too.
+//! - Events report these annotations, ignored annotations, and missing Services and Secrets.
 //!
 //! # Gateways
-//! - GatewayClass, Gateway, HTTPRoute, GRPCRoute (v1) and ReferenceGrant (v1beta1). [`gateway_definitions`] are
-//!   their definitions, for a cluster that has none.
-//! - A Gateway is served if its class names [`Config::controller`], and neither has parameters. Its listeners
-//!   speak `HTTP` or `HTTPS`; others are told `UnsupportedProtocol`.
-//! - All Gateways share the sockets that the caller opened, with those listeners that name their ports. A request
-//!   belongs to the listener with the most special hostname; what no route of it takes is for Ingresses.
-//! - With [`Config::gateway_endpoint`] a Gateway that names no address also gets one of its own, the first in its
-//!   status, where only its routes count and any port will do. That is the address of a Service `gateway-NAME-…`
-//!   of type `LoadBalancer` beside it, which leads to further sockets of this proxy, 512 at most in all. Without
-//!   it, listeners on other ports are told `PortUnavailable`.
-//! - Values match exactly or by regular expression, paths also by prefix. An expression has to match the
-//!   whole value, and takes linear time and 256 KiB at most. A rule with one that makes no sense is dropped,
-//!   and the route says so.
-//! - A rule with an unsupported filter, as `ExtensionRef`, answers 500, and so do a route with an access annotation
-//!   and a listener that asks for client certificates. Their status says why.
-//! - Of a mirrored request the copy is given up where it falls behind, and no more than 1024 are under way.
-//! - Rules for retries, session persistence, policies, TLS to endpoints and TLS that passes through are not served. That
-//!   an HTTPRoute and a GRPCRoute share a hostname is no conflict here: their rules count together.
+//! - Supported kinds: GatewayClass, Gateway, HTTPRoute, GRPCRoute (v1) and ReferenceGrant (v1beta1).
+//!   [`gateway_definitions`] returns their CRDs, for a cluster that lacks them.
+//! - A Gateway is served if its class names [`Config::controller`] and neither has parameters. Listeners may use `HTTP`
+//!   or `HTTPS`; others get the reason `UnsupportedProtocol`.
+//! - The listeners of all Gateways share the sockets that the caller opened, by port. A request goes to the listener
+//!   with the most specific hostname; if none of its routes matches, it falls through to the Ingresses.
+//! - With [`Config::gateway_endpoint`], a Gateway that requests no address also gets a dedicated one, the first in its
+//!   status, where only its own routes apply and any port is allowed. It is the address of a `LoadBalancer` Service
+//!   `gateway-NAME-…` in the Gateway's namespace, whose endpoints are additional sockets of this proxy, at most 512 in
+//!   total. Without that setting, listeners on other ports get the reason `PortUnavailable`.
+//! - Values match exactly or by regular expression, paths also by prefix. An expression must match the whole value,
+//!   runs in linear time and may use at most 256 KiB. A rule with an invalid expression is dropped, which the route's
+//!   status reports.
+//! - A rule with an unsupported filter, such as `ExtensionRef`, returns 500, as do a route with an access-control
+//!   annotation and a listener that requires client certificates. Their status gives the reason.
+//! - A mirrored request is abandoned if it falls behind, and at most 1024 are in flight.
+//! - Retries, session persistence, policies, backend TLS and TLS passthrough are not supported. An HTTPRoute and a
+//!   GRPCRoute that share a hostname do not conflict: their rules are merged.
 //!
 //! | module | what it is |
 //! |---|---|
 //! | `routes`, `backend` | which endpoints a request goes to |
-//! | `access`, `problems` | who may use an Ingress, and what its owner is told |
-//! | `secrets`, `certificates` | Secrets, by host |
-//! | `forward`, `errand`, `head` | one request |
-//! | `listen`, `doors`, `conversation`, `visitor` | sockets, and connections of clients |
+//! | `access`, `problems` | access control, and the Events of an Ingress |
+//! | `secrets`, `certificates` | TLS Secrets, and certificates by host |
+//! | `forward`, `errand`, `head` | proxying one request |
+//! | `listen`, `doors`, `conversation`, `visitor` | listeners and client connections |
 //! | `upstream` | connections to endpoints |
 //! | `gateway` | the Gateway API: from objects to rules, and what a rule does |
-//! | `metrics` | what is counted |
-//! | `world`, `driver`, `writer` | from a cluster to all that, and back |
+//! | `metrics` | Prometheus metrics |
+//! | `world`, `driver`, `writer` | cached cluster state, the watch loop, and API writes |
 
 mod access;
 mod backend;
@@ -111,3 +112,7 @@ pub use driver::IngressProxy;
 pub use gateway::{definitions as gateway_definitions, gateway_class};
 pub use metrics::Metrics;
 pub use routes::{Found, Routes};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

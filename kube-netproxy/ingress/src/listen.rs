@@ -61,7 +61,7 @@ impl Server {
             {
                 if let Err(error) = accepted {
                     // Usually too many open files: give others time to end.
-                    tracing::debug!(%error, "cannot accept a connection");
+                    tracing::debug!(%error, "failed to accept connection");
                     sleep(Duration::from_millis(50)).await;
                 }
             }

@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-/// The proxy's metrics. Clones count together; [`register`](Metrics::register) makes them visible.
+/// The proxy's Prometheus metrics. Clones share their values; [`register`](Metrics::register) exposes them.
 #[derive(Debug, Clone, Default)]
 pub struct Metrics(Arc<Families>);
 
@@ -41,7 +41,7 @@ impl Default for Families {
 }
 
 impl Metrics {
-    /// Adds everything to a registry, under names that begin with `ingress_`. Counters get the suffix `_total` when they are encoded.
+    /// Registers all metrics with the prefix `ingress_`. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
         let (registry, all) = (registry.sub_registry_with_prefix("ingress"), &*self.0);
         registry.register("requests", "Requests answered, by status", all.requests.clone());

@@ -16,7 +16,7 @@ use crate::{Backend, Config};
 /// The old way to name a class.
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
-/// A Service and its slices, as somebody knows them.
+/// The result of looking up a Service: the Service, if it exists, and its EndpointSlices.
 pub type Found = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
 
 /// The routes of all Ingresses that are served here.
@@ -103,7 +103,7 @@ pub(crate) fn served(
 }
 
 impl Routes {
-    /// The routes of Ingresses, as far as their classes are served here. `find` knows Services, by namespace and name.
+    /// Builds the routes of the Ingresses whose class is served. `find` looks up a Service by namespace and name.
     #[must_use]
     pub fn new(
         ingresses: &[Arc<Ingress>],
@@ -114,8 +114,8 @@ impl Routes {
         Self::build(&served(ingresses, classes, config), find, &|_, _| None).0
     }
 
-    /// The backend for a host, with or without a port, and a path. Where an Ingress's annotations restrict access it has no endpoints:
-    /// only [`IngressProxy`](crate::IngressProxy) knows who asks.
+    /// Returns the backend for a host (with or without a port) and a path. If the Ingress's annotations restrict
+    /// access, the backend has no endpoints: only [`IngressProxy`](crate::IngressProxy) can authorize the client.
     #[must_use]
     pub fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
         let host = host_name(host);

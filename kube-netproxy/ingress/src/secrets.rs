@@ -73,7 +73,7 @@ impl Read {
                 let read = certified(data("tls.crt"), data("tls.key"));
                 let before = known.and_then(|(_, certificate)| certificate);
                 let read = read.map(Some).unwrap_or_else(|error| {
-                    tracing::warn!(secret = %key, %error, "the certificate stays as it was");
+                    tracing::warn!(secret = %key, %error, "invalid TLS Secret, keeping the previous certificate");
                     before
                 });
                 (version, read)

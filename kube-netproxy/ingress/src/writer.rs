@@ -43,7 +43,7 @@ impl Writer {
             };
             let patch = Patch::Merge(json!({"metadata": {"resourceVersion": version}, "status": status}));
             if let Err(error) = api.patch_status(&key.name, &PatchParams::default(), &patch).await {
-                tracing::debug!(kind = resource.kind, object = %key, %error, "cannot write a status");
+                tracing::debug!(kind = resource.kind, object = %key, %error, "failed to update status");
                 worked = false;
             }
         }
@@ -65,7 +65,7 @@ impl Writer {
             let Key { namespace, name } = Key::of(ingress.as_ref());
             let api = Api::<Ingress>::namespaced(self.0.clone(), &namespace);
             if let Err(error) = api.patch_status(&name, &PatchParams::default(), &patch).await {
-                tracing::debug!(namespace, name, %error, "cannot write where an Ingress answers");
+                tracing::debug!(namespace, name, %error, "failed to update Ingress status");
                 worked = false;
             }
         }

@@ -81,7 +81,7 @@ fn honoured(ingress: &Ingress, users: Lookup<'_>, problems: &mut Vec<Problem>) -
 fn ranges(ingress: &Ingress, name: &str) -> Result<Option<Vec<IpNet>>, Problem> {
     let range = |text: &str| {
         let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        range.map_err(|_| invalid(name, format_args!("{text:?} is no IP address or CIDR")))
+        range.map_err(|_| invalid(name, format_args!("{text:?} is not an IP address or CIDR")))
     };
     let list = |text: &str| text.trim_end_matches(',').split(',').map(str::trim).map(range).collect();
     value(ingress, name).map(list).transpose()

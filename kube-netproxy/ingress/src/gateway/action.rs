@@ -133,7 +133,7 @@ impl FilterEdits {
             "ResponseHeaderModifier" => {
                 self.response = Edits::of(&filter.response_header_modifier.clone().unwrap_or_default())?;
             }
-            other => return Err(format!("a filter {other} is not supported here")),
+            other => return Err(format!("filter {other} is not supported")),
         }
         Ok(())
     }
@@ -155,7 +155,7 @@ impl Mirror {
 
 /// A time as the Gateway API writes it: `1h30m`, `500ms`.
 fn duration(text: &str) -> Result<Duration, Unsupported> {
-    let wrong = || format!("{text:?} is no duration");
+    let wrong = || format!("invalid duration {text:?}");
     let (mut rest, mut total) = (text, Duration::ZERO);
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?;

@@ -75,7 +75,7 @@ fn join(
     for listener in served.listeners.iter_mut().filter(is_wanted) {
         if !listener.allows(gateway, route, scene) {
             if why_not.0 == "NoMatchingParent" {
-                why_not = ("NotAllowedByListeners", "no listener takes routes of this kind and namespace");
+                why_not = ("NotAllowedByListeners", "no listener allows routes of this kind and namespace");
             }
             continue;
         }
@@ -85,7 +85,7 @@ fn join(
             hosts.push(listener.host.clone());
         }
         if hosts.is_empty() {
-            why_not = ("NoMatchingListenerHostname", "no listener has one of its hostnames");
+            why_not = ("NoMatchingListenerHostname", "no listener matches the route's hostnames");
             continue;
         }
         attached = true;

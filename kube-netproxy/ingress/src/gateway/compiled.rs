@@ -32,7 +32,7 @@ impl Compiled {
                 found.map_err(|condition| _ = resolved.get_or_insert(condition)).ok()
             };
             let action = match restricting(&route.metadata) {
-                Some(key) => Err(format!("the annotation {key} is not supported here")),
+                Some(key) => Err(format!("annotation {key} is not supported")),
                 None => Action::new(wanted, route.is_grpc(), &mut resolve),
             };
             let mut reason = action.as_ref().err().cloned();
@@ -68,15 +68,18 @@ fn backend(route: &Route, reference: &BackendRef, scene: &Scene<'_>) -> Result<A
     let namespace = object.namespace.as_deref().unwrap_or(route.namespace());
     let (kind, name) = (object.kind.as_deref().unwrap_or("Service"), object.name.as_str());
     if kind != "Service" || !object.group.as_deref().unwrap_or_default().is_empty() {
-        return Err(no("InvalidKind", format!("{kind} {name}: only Services are backends here")));
+        return Err(no("InvalidKind", format!("{kind} {name}: only Service backends are supported")));
     }
     let from = Referrer { kind: route.kind, namespace: route.namespace() };
     if !permits(&scene.grants, from, kind, namespace, name) {
-        return Err(no("RefNotPermitted", format!("no grant lets it use Service {namespace}/{name}")));
+        return Err(no(
+            "RefNotPermitted",
+            format!("no ReferenceGrant permits the reference to Service {namespace}/{name}"),
+        ));
     }
     let (service, slices) = (scene.find)(namespace, name);
     let Some(service) = service else {
-        return Err(no("BackendNotFound", format!("there is no Service {namespace}/{name}")));
+        return Err(no("BackendNotFound", format!("Service {namespace}/{name} not found")));
     };
     let port = ServiceBackendPort { number: reference.port, name: None };
     let wanted = IngressServiceBackend { name: name.to_owned(), port: Some(port) };

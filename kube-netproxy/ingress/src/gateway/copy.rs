@@ -37,7 +37,7 @@ pub(super) fn copy() -> (Copier, UnsyncBoxBody<Bytes, BoxError>) {
         parts.poll_recv(context).map(|part| match part {
             Some(Some(data)) => Some(Ok(Frame::data(data))),
             Some(None) => None,
-            None => Some(Err(BoxError::from("the copy fell behind"))),
+            None => Some(Err(BoxError::from("mirrored request fell behind"))),
         })
     });
     (copier, UnsyncBoxBody::new(StreamBody::new(stream)))

@@ -4,9 +4,12 @@ use serde_json::{Value, json};
 
 use super::objects::{ClassSpec, GROUP, GatewaySpec, GrantSpec, GrpcRouteSpec, HttpRouteSpec, Spec};
 
-/// The CustomResourceDefinitions of GatewayClass, Gateway, HTTPRoute, GRPCRoute and ReferenceGrant, with the fields that are served here.
+/// The CRDs of GatewayClass, Gateway, HTTPRoute, GRPCRoute and ReferenceGrant, with the fields that this proxy
+/// supports.
 ///
-/// They know types, required fields, defaults and enumerations. The project's own definitions say more, and may replace these at any time.
+/// Their schemas have types, required fields, defaults and enums. The upstream Gateway API CRDs are more complete and
+/// may replace these at any time.
+#[doc(alias("crds", "CustomResourceDefinition"))]
 #[must_use]
 pub fn definitions() -> Vec<Value> {
     vec![
@@ -18,7 +21,7 @@ pub fn definitions() -> Vec<Value> {
     ]
 }
 
-/// A GatewayClass of that name for this crate's proxy, with the controller that its configuration names.
+/// A GatewayClass named `name` for this crate's proxy; `controller` is the controller name of its configuration.
 #[must_use]
 pub fn gateway_class(name: &str, controller: &str) -> Value {
     json!({"apiVersion": format!("{GROUP}/v1"), "kind": ClassSpec::KIND, "metadata": {"name": name}, "spec": {"controllerName": controller}})

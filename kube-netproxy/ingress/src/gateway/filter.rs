@@ -18,12 +18,13 @@ pub(crate) struct Edits {
 
 impl Edits {
     pub(super) fn of(modifier: &HeaderModifier) -> Result<Self, Unsupported> {
-        let name = |name: &str| name.parse::<HeaderName>().map_err(|_| format!("{name:?} is no header"));
+        let name =
+            |name: &str| name.parse::<HeaderName>().map_err(|_| format!("invalid header name {name:?}"));
         let pair = |header: &Typed| {
             let value = HeaderValue::from_str(header.value.as_deref().unwrap_or_default());
             Ok::<_, Unsupported>((
                 name(&header.name)?,
-                value.map_err(|_| format!("the value of {:?} is no header's", header.name))?,
+                value.map_err(|_| format!("invalid value for header {:?}", header.name))?,
             ))
         };
         Ok(Self {
@@ -103,7 +104,7 @@ impl Redirect {
             hostname: wanted.hostname.clone(),
             path: wanted.path.as_ref().and_then(PathEdit::of),
             port: wanted.port,
-            status: status.ok_or_else(|| format!("{code} is no redirection"))?,
+            status: status.ok_or_else(|| format!("{code} is not a redirect status code"))?,
         })
     }
 

@@ -57,7 +57,7 @@ impl<'a> Judged<'a> {
         let restriction = restriction(gateway, wanted).filter(|_| accepted.holds);
         let is_closed = restriction.is_some();
         let unsupported =
-            |what| Condition::no("Accepted", "UnsupportedValue", format!("{what} is not supported here"));
+            |what| Condition::no("Accepted", "UnsupportedValue", format!("{what} is not supported"));
         let accepted = restriction.map_or(accepted, unsupported);
         let resolved = wrong_kind.or(unresolved).unwrap_or_else(|| Condition::yes("ResolvedRefs"));
         // Without a certificate nobody can be served; of several, some may be missing.
@@ -122,7 +122,7 @@ fn kinds(wanted: &Listener) -> (Vec<&'static str>, Option<Condition>) {
     };
     let known: Vec<_> = named.iter().filter_map(find).collect();
     let wrong = (known.len() < named.len()).then(|| {
-        Condition::no("ResolvedRefs", "InvalidRouteKinds", "only HTTPRoutes and GRPCRoutes are served here")
+        Condition::no("ResolvedRefs", "InvalidRouteKinds", "only HTTPRoutes and GRPCRoutes are supported")
     });
     (known, wrong)
 }
@@ -142,11 +142,13 @@ fn certificates(
             && reference.kind.as_deref().unwrap_or("Secret") == "Secret";
         let from = Referrer { kind: GatewaySpec::KIND, namespace: own };
         let complaint = match (scene.certificate)(&key) {
-            _ if !is_secret => invalid("only Secrets hold certificates".into()),
-            _ if !permits(&scene.grants, from, "Secret", &key.namespace, &key.name) => {
-                Condition::no("ResolvedRefs", "RefNotPermitted", format!("no grant lets it use Secret {key}"))
-            }
-            None => invalid(format!("Secret {key} has no certificate that could be used")),
+            _ if !is_secret => invalid("certificateRefs must refer to Secrets".into()),
+            _ if !permits(&scene.grants, from, "Secret", &key.namespace, &key.name) => Condition::no(
+                "ResolvedRefs",
+                "RefNotPermitted",
+                format!("no ReferenceGrant permits the reference to Secret {key}"),
+            ),
+            None => invalid(format!("Secret {key} has no valid certificate")),
             Some(certificate) => {
                 found.push(certificate);
                 continue;
@@ -155,7 +157,7 @@ fn certificates(
         wrong = wrong.or(Some(complaint));
     }
     if found.is_empty() && wrong.is_none() {
-        wrong = Some(invalid("it names no certificate".into()));
+        wrong = Some(invalid("listener has no certificateRefs".into()));
     }
     (found, wrong)
 }

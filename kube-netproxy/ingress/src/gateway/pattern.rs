@@ -41,7 +41,7 @@ impl Patterns {
 fn compile(text: &str) -> Result<Regex, Unsupported> {
     let build = |text: &str| {
         let built = RegexBuilder::new(text).size_limit(SIZE).dfa_size_limit(SIZE).build();
-        built.map_err(|error| format!("no regular expression that can be served: {error}"))
+        built.map_err(|error| format!("invalid or unsupported regular expression: {error}"))
     };
     // Alone first: a parenthesis too many would end the group around it.
     build(text)?;

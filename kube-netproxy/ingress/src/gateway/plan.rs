@@ -90,7 +90,7 @@ fn supports(class: &Object<ClassSpec>) -> bool {
 fn class_status(class: &Object<ClassSpec>, scene: &Scene<'_>) -> Option<Write> {
     let accepted = match supports(class) {
         true => Condition::yes("Accepted"),
-        false => Condition::no("Accepted", "InvalidParameters", "there are no parameters"),
+        false => Condition::no("Accepted", "InvalidParameters", "parametersRef is not supported"),
     };
     let said = scene.occasion(class.metadata.generation);
     let conditions = said.conditions(&[accepted], &class.status["conditions"]);

@@ -22,10 +22,10 @@ pub(super) fn doors(wanted: &Listener, own: Option<&Key>, ports: Ports) -> Resul
     let (protocol, no) =
         (&wanted.protocol, |reason, message: String| Condition::no("Accepted", reason, message));
     if !speaks_http(wanted) {
-        return Err(no("UnsupportedProtocol", format!("{protocol} is not served here")));
+        return Err(no("UnsupportedProtocol", format!("protocol {protocol} is not supported")));
     }
     if wanted.tls.as_ref().and_then(|tls| tls.mode.as_deref()) == Some("Passthrough") {
-        return Err(no("UnsupportedProtocol", "TLS always ends here".into()));
+        return Err(no("UnsupportedProtocol", "TLS passthrough is not supported".into()));
     }
     let port = u16::try_from(wanted.port).map_err(|error| no("PortUnavailable", error.to_string()))?;
     let is_encrypted = protocol == "HTTPS";
@@ -35,8 +35,8 @@ pub(super) fn doors(wanted: &Listener, own: Option<&Key>, ports: Ports) -> Resul
         places.into_iter().flatten().map(|gateway| Door { gateway, port, is_encrypted }).collect();
     match shared {
         _ if !doors.is_empty() => Ok(doors),
-        Some(port) => Err(no("PortUnavailable", format!("{protocol} is served on port {port} alone"))),
-        None => Err(no("PortUnavailable", format!("{protocol} is not served here"))),
+        Some(port) => Err(no("PortUnavailable", format!("{protocol} is only served on port {port}"))),
+        None => Err(no("PortUnavailable", format!("{protocol} is not served by this proxy"))),
     }
 }
 

@@ -63,7 +63,7 @@ impl Rule {
         let value = |typed: &Typed| Wanted::new(typed, compile);
         let method = wanted.method.as_deref().map(str::parse::<Method>).transpose();
         let name = |header: &Typed| {
-            header.name.parse::<HeaderName>().map_err(|_| format!("{:?} is no header", header.name))
+            header.name.parse::<HeaderName>().map_err(|_| format!("invalid header name {:?}", header.name))
         };
         let headers =
             wanted.headers.iter().map(|header| Ok::<_, Unsupported>((name(header)?, value(header)?)));
@@ -79,7 +79,7 @@ impl Rule {
         });
         Ok(Self {
             path: PathRule::new(wanted.path.as_ref(), compile)?,
-            method: method.map_err(|_| "a method that HTTP does not have".to_owned())?,
+            method: method.map_err(|_| "invalid HTTP method".to_owned())?,
             headers,
             query: query.collect::<Result<_, Unsupported>>()?,
             action: action.clone(),
@@ -143,7 +143,7 @@ impl PathRule {
             "PathPrefix" => Ok(Self::Prefix(value.trim_end_matches('/').to_owned())),
             METHOD => Ok(Self::Method(value)),
             REGULAR => compile(&value).map(Self::Like),
-            other => Err(format!("paths cannot be compared by {other}")),
+            other => Err(format!("unsupported path match type {other}")),
         }
     }
 
@@ -165,7 +165,7 @@ impl Wanted {
         match typed.kind.as_deref() {
             None | Some("Exact") => Ok(Self::Equal(value.to_owned())),
             Some(REGULAR) => compile(value).map(Self::Like),
-            Some(other) => Err(format!("{:?} cannot be compared by {other}", typed.name)),
+            Some(other) => Err(format!("{:?} has unsupported match type {other}", typed.name)),
         }
     }
 

@@ -39,7 +39,7 @@ impl Forwarder {
             } else {
                 StatusCode::INTERNAL_SERVER_ERROR
             };
-            return (say(status, "the route leads to no service"), None);
+            return (say(status, "the route has no valid backend"), None);
         };
         let edited = action.path.as_ref().map(|edit| edit.apply(request.uri().path(), rule.prefix()));
         if let Some(uri) = edited.and_then(|path| with_path(request.uri(), &path)) {
@@ -84,7 +84,7 @@ fn redirect(visitor: &Visitor, host: &HeaderValue, rule: &Rule, uri: &Uri) -> Op
     let redirect = rule.action.redirect.as_ref()?;
     let host = host_name(host.to_str().unwrap_or_default());
     let origin = Origin { scheme: visitor.scheme(), host: &host, port: visitor.door.port };
-    let mut answer = say(redirect.status, "see the other address");
+    let mut answer = say(redirect.status, "redirecting");
     if let Ok(location) = redirect.location(origin, uri, rule.prefix()).parse() {
         answer.headers_mut().insert(http::header::LOCATION, location);
     }

@@ -80,7 +80,7 @@ impl<'a> Served<'a> {
 
     fn accepted(&self) -> Condition {
         if self.gateway.spec.has_parameters() {
-            return Condition::no("Accepted", "InvalidParameters", "there are no parameters");
+            return Condition::no("Accepted", "InvalidParameters", "parametersRef is not supported");
         }
         if self.listeners.iter().all(Judged::is_programmed) {
             return Condition::yes("Accepted");
@@ -97,13 +97,13 @@ impl<'a> Served<'a> {
                 no("Invalid", "no listener can be served")
             }
             (Some(foreign), _) => {
-                no("AddressNotUsable", &format!("{} is no address of this proxy", foreign.value))
+                no("AddressNotUsable", &format!("{} is not an address of this proxy", foreign.value))
             }
             _ if !addresses.is_empty() => Condition::yes("Programmed"),
             (_, Some(front)) => {
                 no("AddressNotAssigned", &format!("waiting for the load balancer of Service {}", front.key))
             }
-            (_, None) => no("AddressNotAssigned", "it is not known where clients reach this proxy"),
+            (_, None) => no("AddressNotAssigned", "the proxy's external address is unknown"),
         }
     }
 }

@@ -77,7 +77,7 @@ impl Reader<'_> {
         };
         if self.guard.is_some() && host.paths.iter().any(is_same) {
             let message = format!(
-                "{name}{path} is an earlier rule's, and this Ingress's annotations do not apply to it"
+                "{name}{path} is shadowed by an earlier rule, so this Ingress's annotations do not apply to it"
             );
             self.problems.push(Problem::new("RuleConflict", message));
         }
@@ -98,7 +98,7 @@ impl Reader<'_> {
         let guard = self.guard.clone();
         let Some(wanted) = &wanted.service else {
             self.problems
-                .push(Problem::new("UnsupportedBackend", "only Services are backends here".to_owned()));
+                .push(Problem::new("UnsupportedBackend", "only Service backends are supported".to_owned()));
             return guard.is_some().then(|| Target { backend: Arc::default(), guard });
         };
         let (service, slices) = (self.find)(namespace, &wanted.name);

@@ -26,7 +26,7 @@ impl Pool {
             match self.ask(first, kept, request).await {
                 Ok(response) => return Some(response),
                 Err(mut error) => {
-                    tracing::debug!(endpoint = %first.0, error = %error.error(), "a kept connection failed");
+                    tracing::debug!(endpoint = %first.0, error = %error.error(), "request on pooled connection failed");
                     request = error.take_message().or(spare)?;
                 }
             }
@@ -35,7 +35,7 @@ impl Pool {
         let (peer, connection) = Box::pin(self.reach(peers.collect())).await?;
         let answer = self.ask(peer, connection, request).await;
         answer
-            .inspect_err(|error| tracing::debug!(endpoint = %peer.0, error = %error.error(), "no answer"))
+            .inspect_err(|error| tracing::debug!(endpoint = %peer.0, error = %error.error(), "upstream request failed"))
             .ok()
     }
 
@@ -43,7 +43,7 @@ impl Pool {
         for peer in peers {
             match self.open(peer).await {
                 Ok(connection) => return Some((peer, connection)),
-                Err(error) => tracing::debug!(endpoint = %peer.0, %error, "cannot reach an endpoint"),
+                Err(error) => tracing::debug!(endpoint = %peer.0, %error, "failed to connect to endpoint"),
             }
         }
         None
