@@ -13,32 +13,32 @@ pub struct Config {
     /// Name of the node this proxy serves; endpoints whose `nodeName` equals it are local. Default: empty, no endpoint is
     /// local.
     pub node_name: String,
-    /// The node's zone, its label `topology.kubernetes.io/zone`; endpoints with a hint for it are preferred. Default: empty, hints
-    /// for zones do not count.
+    /// The node's zone (its `topology.kubernetes.io/zone` label); endpoints with a topology hint for it are preferred.
+    /// Default: empty, zone hints are ignored.
     pub zone: String,
-    /// The node's own addresses: where a load balancer's source ranges hold one, the node may also use the balancer's address as its own.
-    /// Default: empty.
+    /// The node's IP addresses. If a Service's `loadBalancerSourceRanges` contain one, the node may also use the load
+    /// balancer IP as its source address. Default: empty.
     pub node_ips: Vec<IpAddr>,
-    /// Address ranges of pods, any number per family. Traffic to a cluster IP from elsewhere is masqueraded, so that its
-    /// answers find their way back through this node. Default: empty, only traffic that must be is masqueraded.
+    /// The pod CIDRs, any number per IP family. Traffic to a cluster IP from outside them is masqueraded, so that
+    /// replies return through this node. Default: empty, traffic is masqueraded only where required.
     pub cluster_cidrs: Vec<IpNet>,
-    /// Interfaces of this machine behind which pods are, by name; a star at the end stands for any rest, as in `veth*`. What comes through them
-    /// is from inside the cluster, whatever its address. Default: empty, addresses alone tell.
+    /// Names of the local interfaces that lead to pods; a trailing `*` is a wildcard, as in `veth*`. Traffic arriving
+    /// on them counts as cluster-internal, whatever its source address. Default: empty, only the address decides.
     pub cluster_interfaces: Vec<String>,
-    /// Address ranges of cluster IPs. Traffic to them that no service takes stays on this machine: it is refused if a service has the
-    /// address but not the port, else dropped. Default: empty, such traffic goes wherever the machine's routes lead.
+    /// The Service CIDRs. Traffic to them that matches no Service never leaves this node: it is rejected if a Service
+    /// has the address but not the port, and dropped otherwise. Default: empty, such traffic follows the host's routes.
     pub service_cidrs: Vec<IpNet>,
     /// Masquerade all service traffic, whatever its source. Default: false.
     pub masquerade_all: bool,
-    /// Bit of the packet mark that says "masquerade me" between the dataplane's hooks, 0 to 31. Default: 14.
+    /// The fwmark bit that marks a packet for masquerading between the dataplane's hooks, 0 to 31. Default: 14.
     pub masquerade_bit: u8,
-    /// Local addresses on which node ports are served; empty means all. Those of the loopback range never count.
+    /// CIDRs of the local addresses that serve node ports; empty means all. Loopback addresses are always excluded.
     /// Default: empty.
     pub node_port_addresses: Vec<IpNet>,
-    /// Least time between two applications of changed rules; changes in between are gathered. A change after a quiet
-    /// period is applied at once. Default: 10 ms.
+    /// Minimum interval between two rule syncs; changes in between are batched. A change after a quiet period is
+    /// applied immediately. Default: 10 ms.
     pub min_sync_period: Duration,
-    /// Time after which a failed application is tried again. Default: 1 s.
+    /// Delay before a failed sync is retried. Default: 1 s.
     pub retry_period: Duration,
 }
 
@@ -61,7 +61,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Says whether the values make sense.
+    /// Validates the configuration.
     ///
     /// # Errors
     /// [`Error::Invalid`] names the field.
@@ -69,18 +69,18 @@ impl Config {
         if self.masquerade_bit > 31 {
             return Err(Error::Invalid {
                 field: "masquerade_bit",
-                reason: format!("{} is not within 0 to 31", self.masquerade_bit),
+                reason: format!("{} is not in the range 0 to 31", self.masquerade_bit),
             });
         }
         for name in &self.cluster_interfaces {
             let given = name.strip_suffix('*').unwrap_or(name);
             if given.is_empty() || given.len() > 15 {
-                let reason = format!("{name:?} is no name of an interface");
+                let reason = format!("invalid interface name {name:?}");
                 return Err(Error::Invalid { field: "cluster_interfaces", reason });
             }
         }
         if self.retry_period.is_zero() {
-            return Err(Error::Invalid { field: "retry_period", reason: "must be more than zero".into() });
+            return Err(Error::Invalid { field: "retry_period", reason: "must be greater than zero".into() });
         }
         Ok(())
     }

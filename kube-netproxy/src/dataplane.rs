@@ -8,10 +8,10 @@ use ipnet::IpNet;
 use crate::policy::PolicyRules;
 use crate::{Error, Result, Ruleset};
 
-/// What an application cost.
+/// Statistics of one sync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Applied {
-    /// Whether everything was built anew instead of the difference being applied.
+    /// Whether this was a full rebuild rather than an incremental update.
     pub rebuilt: bool,
     /// Entries added.
     pub added: usize,
@@ -19,24 +19,26 @@ pub struct Applied {
     pub removed: usize,
 }
 
-/// Carries out compiled rules.
+/// A backend that programs compiled rules, the counterpart of a kube-proxy mode.
 ///
 /// # Contract
-/// - [`apply`](Dataplane::apply) makes the dataplane equal to the ruleset: what the ruleset does not hold is gone afterwards,
-///   also when it came from an earlier process. The implementation remembers what it applied and changes the difference
-///   only ([`Ruleset::changes_since`] tells it cheaply).
+/// - [`apply`](Dataplane::apply) makes the dataplane match the ruleset: anything not in the ruleset is removed, even if
+///   an earlier process created it. The implementation remembers what it applied and changes only the difference
+///   ([`Ruleset::changes_since`] computes it cheaply).
 /// - It is atomic: new connections see the state before or the state after, nothing between. Connections to endpoints that
 ///   both states hold are not disturbed.
 /// - It is idempotent: applying the same ruleset twice changes nothing the second time.
-/// - After an error the state is the one before, or nothing is known about it; the next call puts it right by rebuilding.
-/// - Dropping the returned future is safe: either nothing or everything of it happens, and the next call puts it right.
+/// - After an error the state is either unchanged or unknown; the next call repairs it with a full rebuild.
+/// - It is cancel safe: if the future is dropped, all or none of the change happens, and the next call repairs the
+///   state.
 /// - Calls do not overlap: an implementation serialises them.
 /// - Rules stay in force when the value is dropped, as a proxy that restarts must not interrupt traffic, if the
 ///   implementation can do that at all; [`cleanup`](Dataplane::cleanup) removes every trace.
+#[doc(alias = "Proxier")]
 #[async_trait]
 pub trait Dataplane: Debug + Send + Sync {
-    /// Keeps traffic to services on this machine for as long as nobody knows the services; called before the first
-    /// [`apply`](Dataplane::apply). What an earlier process left in force stays so. Default: nothing.
+    /// Keeps Service traffic from leaving this node until the Services are known; called before the first
+    /// [`apply`](Dataplane::apply). Rules left by an earlier process stay in force. The default does nothing.
     ///
     /// # Errors
     /// As for [`apply`](Dataplane::apply).
@@ -44,8 +46,8 @@ pub trait Dataplane: Debug + Send + Sync {
         Ok(())
     }
 
-    /// Takes note of the address ranges of cluster IPs, in place of those that it knew: traffic to them that no service takes stays on this
-    /// machine. In force with the next [`prepare`](Dataplane::prepare) or [`apply`](Dataplane::apply). Default: nothing.
+    /// Replaces the Service CIDRs: traffic to them that matches no Service never leaves this node. Takes effect with
+    /// the next [`prepare`](Dataplane::prepare) or [`apply`](Dataplane::apply). The default does nothing.
     ///
     /// # Errors
     /// As for [`apply`](Dataplane::apply).
@@ -54,28 +56,30 @@ pub trait Dataplane: Debug + Send + Sync {
         Ok(())
     }
 
-    /// Makes the dataplane equal to `ruleset`.
+    /// Syncs the dataplane to `ruleset`.
     ///
     /// # Errors
-    /// [`Error::Denied`] and [`Error::Unsupported`] do not heal by trying again, all others may.
+    /// [`Error::Denied`] and [`Error::Unsupported`] are permanent; all others may be retried.
+    #[doc(alias = "syncProxyRules")]
     async fn apply(&self, ruleset: &Ruleset) -> Result<Applied>;
 
-    /// Whether it heeds [`Ruleset::guarded`]. One that does not drops everything to such addresses, as the frontends say that it finds there.
-    /// Default: no.
+    /// Whether it enforces `loadBalancerSourceRanges` ([`Ruleset::guarded`]). A dataplane that does not drops all
+    /// traffic to such addresses, as their ordinary frontends specify. Default: false.
     fn honours_sources(&self) -> bool {
         false
     }
 
-    /// Whether it heeds `PolicyRules::egress_to_node`. With one that does not, pods reach their node whatever policies say. Default: no.
+    /// Whether it enforces `PolicyRules::egress_to_node`. If not, pods can reach their node regardless of egress
+    /// policies. Default: false.
     fn honours_egress_to_node(&self) -> bool {
         false
     }
 
-    /// Makes network policies as in `rules`, in one step: what they do not hold is gone afterwards. Connections that exist live on.
+    /// Atomically replaces the network policy rules with `rules`. Established connections are not affected.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] if it cannot hold anybody back and would have to, which is the default; others as for
-    /// [`apply`](Dataplane::apply).
+    /// [`Error::Unsupported`] if `rules` restrict traffic and the dataplane cannot enforce that, which is the default;
+    /// otherwise as for [`apply`](Dataplane::apply).
     async fn apply_policies(&self, rules: &PolicyRules) -> Result<Applied> {
         match rules.is_empty() {
             true => Ok(Applied::default()),
@@ -83,8 +87,9 @@ pub trait Dataplane: Debug + Send + Sync {
         }
     }
 
-    /// Waits until somebody else has changed what was applied; the next [`apply`](Dataplane::apply), or
-    /// [`apply_policies`](Dataplane::apply_policies), then puts it right, also with what was applied last. Dropping the returned future loses nothing. Default: waits for ever.
+    /// Waits until the applied rules are modified externally. The next [`apply`](Dataplane::apply) or
+    /// [`apply_policies`](Dataplane::apply_policies) then restores them, even if its input is unchanged. Cancel safe.
+    /// The default never completes.
     async fn disturbed(&self) {
         std::future::pending().await
     }

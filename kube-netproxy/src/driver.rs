@@ -18,36 +18,37 @@ use crate::feed::{Feed, Selection};
 use crate::intake::{Intake, NodeFeed, RangeFeed};
 use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Result};
 
-/// How the proxy fares.
+/// The proxy's sync status.
 #[derive(Debug, Clone, Default)]
 pub struct Status {
-    /// The rules of everything listed at the start have been applied once.
+    /// Whether the initial sync has completed.
     pub ready: bool,
-    /// Applications that succeeded.
+    /// Number of successful syncs.
     pub syncs: u64,
-    /// Applications that failed, since the last one that succeeded.
+    /// Number of failed syncs since the last successful one.
     pub failures: u64,
-    /// When the last one succeeded.
+    /// Time of the last successful sync.
     pub last_sync: Option<Instant>,
     /// Services that have rules.
     pub services: usize,
-    /// Entries added and removed by all applications.
+    /// Entries added and removed by all syncs.
     pub changes: u64,
-    /// Since when something waits to be applied.
+    /// Since when a change has been waiting for a sync.
     pub pending_since: Option<Instant>,
-    /// Whether load balancers should send traffic to this node, if its object is [followed](Proxy::with_node).
+    /// Whether load balancers should send traffic to this node, if the Node is [watched](Proxy::with_node).
     pub node_eligible: Option<bool>,
 }
 
 impl Status {
-    /// Whether nothing has been waiting to be applied for so long.
+    /// Whether the proxy is healthy: no change has been waiting for a sync for as long as `patience`.
+    #[doc(alias("is_healthy", "healthz"))]
     #[must_use]
     pub fn is_well(&self, patience: Duration) -> bool {
         self.pending_since.is_none_or(|since| since.elapsed() < patience)
     }
 }
 
-/// Watches services and their endpoints and keeps a dataplane in step with them.
+/// The Service proxy: watches Services and EndpointSlices and keeps a dataplane in sync with them.
 ///
 /// ```no_run
 /// # async fn example(client: kube::Client) -> kube_netproxy::Result<()> {
@@ -60,6 +61,7 @@ impl Status {
 /// Proxy::new(client, dataplane, config).run(CancellationToken::new()).await
 /// # }
 /// ```
+#[doc(alias = "kube-proxy")]
 pub struct Proxy {
     client: Client,
     dataplane: Arc<dyn Dataplane>,
@@ -104,41 +106,42 @@ impl Proxy {
         }
     }
 
-    /// Also follows the object of its node, whose zone then replaces [`Config::zone`].
+    /// Also watches its Node, whose zone then replaces [`Config::zone`].
     #[must_use]
     pub fn with_node(mut self) -> Self {
         self.with_node = true;
         self
     }
 
-    /// Also follows the cluster's ServiceCIDRs, which count beside [`Config::service_cidrs`].
+    /// Also watches the cluster's ServiceCIDRs, which apply in addition to [`Config::service_cidrs`].
     #[must_use]
     pub fn with_service_cidrs(mut self) -> Self {
         self.with_ranges = true;
         self
     }
 
-    /// Never holds back traffic to these networks, as they change, where they overlap the ranges of cluster IPs: the machine's LAN, say.
+    /// Exempts this changing set of networks, such as the host's LAN, from the blocking of unmatched traffic where they
+    /// overlap the Service CIDRs.
     #[must_use]
     pub fn sparing(mut self, networks: watch::Receiver<Vec<IpNet>>) -> Self {
         self.spared = Some(networks);
         self
     }
 
-    /// Also tells load balancers, at the ports that services have for that, whether this node has endpoints.
+    /// Also serves each Service's `healthCheckNodePort`, which tells load balancers whether this node has endpoints.
     #[must_use]
     pub fn with_health_checks(mut self, ports: HealthPorts) -> Self {
         self.health = Some(ports);
         self
     }
 
-    /// What it counts.
+    /// The proxy's metrics.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         self.metrics.clone()
     }
 
-    /// How the proxy fares, from now on; wait for `ready` with [`watch::Receiver::wait_for`].
+    /// Subscribes to the proxy's status; wait for `ready` with [`watch::Receiver::wait_for`].
     #[must_use]
     pub fn status(&self) -> watch::Receiver<Status> {
         self.status.subscribe()
@@ -147,7 +150,7 @@ impl Proxy {
     /// Runs until `shutdown`. The rules stay in force afterwards; see [`Dataplane::cleanup`].
     ///
     /// # Errors
-    /// Only what trying again cannot heal: [`Error::Invalid`], [`Error::Denied`], [`Error::Unsupported`].
+    /// Only permanent errors: [`Error::Invalid`], [`Error::Denied`], [`Error::Unsupported`].
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
         // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
         Box::pin(self.keep_in_step(shutdown))
@@ -204,7 +207,7 @@ impl Proxy {
                     dirty = true;
                 }
                 () = dataplane.disturbed(), if !dirty => {
-                    tracing::warn!("somebody else changed the rules of services, restoring them");
+                    tracing::warn!("Service rules were modified externally, restoring them");
                     // Two that each restore their own rules must not keep the machine busy.
                     (dirty, due) = (true, due.max(Instant::now()) + self.config.min_sync_period);
                     self.note_pending();
@@ -229,7 +232,7 @@ impl Proxy {
         match self.dataplane.guard(&ranges).await {
             Err(error) if is_final(&error) => Err(error),
             Err(error) => {
-                tracing::warn!(%error, "cannot hold back traffic to addresses that no service has");
+                tracing::warn!(%error, "failed to block traffic to unallocated cluster IPs");
                 Ok(())
             }
             Ok(()) => Ok(()),
@@ -241,7 +244,7 @@ impl Proxy {
         match self.dataplane.prepare().await {
             Err(error) if is_final(&error) => Err(error),
             Err(error) => {
-                tracing::warn!(%error, "cannot hold back traffic to services before their rules are known");
+                tracing::warn!(%error, "failed to block Service traffic before the initial sync");
                 Ok(())
             }
             Ok(()) => Ok(()),
@@ -256,7 +259,7 @@ impl Proxy {
             for service in ruleset.guarded_services() {
                 tracing::debug!(
                     service,
-                    "its load balancer is closed: this dataplane cannot tell sources apart"
+                    "dataplane does not support loadBalancerSourceRanges, dropping load balancer traffic"
                 );
             }
         }
@@ -281,7 +284,7 @@ impl Proxy {
             }
             Err(error) if is_final(&error) => Err(error),
             Err(error) => {
-                tracing::warn!(%error, "cannot apply the rules, trying again");
+                tracing::warn!(%error, "failed to sync Service rules, retrying");
                 self.metrics.failed();
                 self.status.send_modify(|status| status.failures += 1);
                 Ok(false)

@@ -6,7 +6,7 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A configuration value contradicts its documentation; correct it and start again.
+    /// A configuration value is invalid; correct it and restart.
     #[error("invalid configuration: {field}: {reason}")]
     Invalid {
         /// The field of the configuration.
@@ -14,7 +14,7 @@ pub enum Error {
         /// Why its value cannot be used.
         reason: String,
     },
-    /// The process may not change the host's packet filter; use another dataplane or more privileges.
+    /// The process lacks permission to modify netfilter rules; use another dataplane or more privileges.
     #[error("not permitted to {action}")]
     Denied {
         /// What was attempted.
@@ -26,47 +26,47 @@ pub enum Error {
         /// The missing feature.
         what: &'static str,
     },
-    /// The kernel refused a transaction. Nothing of it was applied; trying again rebuilds from nothing.
-    #[error("the kernel refused the transaction at message {message}: {source}")]
+    /// The kernel rejected a transaction. None of it was applied; a retry does a full rebuild.
+    #[error("kernel rejected the netlink transaction at message {message}: {source}")]
     Refused {
-        /// Number of the message within the transaction, counted from zero.
+        /// Zero-based index of the message within the transaction.
         message: u32,
         /// The kernel's error code.
         source: io::Error,
     },
-    /// An operating-system call failed; trying again later may succeed.
-    #[error("cannot {action}: {source}")]
+    /// A system call failed; a retry may succeed.
+    #[error("failed to {action}: {source}")]
     Io {
         /// What was attempted.
         action: &'static str,
         /// The cause.
         source: io::Error,
     },
-    /// The other side of a socket said something that its protocol does not allow.
+    /// The peer of a socket violated its protocol.
     #[error("malformed {what}")]
     Malformed {
         /// What could not be read.
         what: &'static str,
     },
-    /// A bound was reached; the work was turned away.
+    /// A limit was reached and the work was rejected.
     #[error("too many {what}, the limit is {limit}")]
     Exhausted {
-        /// What there is too much of.
+        /// The exhausted resource.
         what: &'static str,
-        /// The bound.
+        /// The limit.
         limit: usize,
     },
     /// The component was stopped.
     #[error("stopped")]
     Stopped,
-    /// A configuration document cannot be used; correct it and start again.
+    /// A configuration file is invalid; correct it and restart.
     #[error("{reason}")]
     Settings {
         /// Everything that is wrong with it.
         reason: String,
     },
-    /// Something has not come in time; trying again later may succeed.
-    #[error("{what} are not in force in time")]
+    /// A wait timed out; a retry may succeed.
+    #[error("timed out waiting for {what} to be applied")]
     Unready {
         /// What was waited for.
         what: &'static str,

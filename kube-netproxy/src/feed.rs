@@ -130,7 +130,7 @@ impl Feed {
                 Kind::Service => sink.retain_services(&listing.finish()),
                 Kind::Slice => sink.retain_slices(&listing.finish()),
             },
-            Event::Absent => tracing::warn!(?kind, "waiting for a kind that the server does not have"),
+            Event::Absent => tracing::warn!(?kind, "API server does not serve this kind, waiting for it"),
             _ => {}
         }
         true

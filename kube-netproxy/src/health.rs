@@ -38,8 +38,8 @@ struct Served {
 }
 
 impl HealthPorts {
-    /// Will listen on these addresses of the node, or on all of them where the unspecified one is given. A proxy whose changes wait for longer
-    /// than `patience` to be applied calls itself unwell.
+    /// Creates a server that will listen on these node addresses, or on all of them for the unspecified address. The
+    /// proxy reports itself unhealthy when a change waits longer than `patience` for a sync.
     #[must_use]
     pub fn new(addresses: Vec<IpAddr>, patience: Duration) -> Self {
         Self { addresses, patience, served: BTreeMap::new() }

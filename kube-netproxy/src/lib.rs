@@ -1,12 +1,12 @@
 //! Services, network policies and cluster DNS of a Kubernetes cluster.
 //!
-//! Services and EndpointSlices are compiled to a [`Ruleset`], a plain value; a [`Dataplane`] makes the
-//! difference to the last one real, in one transaction. [`Proxy`] does both for as long as a cluster changes,
-//! and [`policy::Enforcer`] the same for network policies.
+//! Services and EndpointSlices are compiled to a [`Ruleset`], a plain value; a [`Dataplane`] applies the difference
+//! from the previous one in a single transaction. [`Proxy`] watches a cluster and does both continuously, and
+//! [`policy::Enforcer`] does the same for network policies.
 //!
-//! It does not assign cluster IPs or node ports, does not make EndpointSlices, and does not connect pods to
-//! each other: those are the work of the API server, of controllers and of the pod network. Ingresses and
-//! Gateways have a crate of their own, `kube-netproxy-ingress`.
+//! It does not allocate cluster IPs or node ports, create EndpointSlices, or connect pods to each other: that is the
+//! job of the API server, the controllers and the pod network. Ingresses and Gateways are in a separate crate,
+//! `kube-netproxy-ingress`.
 //!
 //! ```
 //! use kube_netproxy::{Config, compile};
@@ -26,14 +26,14 @@
 //! ```
 //!
 //! # Modules
-//! - `ruleset`: what one service address does with its traffic, and the journal of changes.
-//! - `compile`: services and slices to rules, pure; [`Compiler`] does it object by object.
-//! - `dataplane`: the seam. `nftables`: [`Nftables`], the kernel's packet filter over netlink. `userspace`:
-//!   [`Userspace`], sockets for processes without privileges, which enforce no network policies. `testing`
-//!   (feature): one in memory, and what every dataplane has to pass.
-//! - `driver`: [`Proxy`], from a cluster to a dataplane; `health`: [`HealthPorts`]; `metrics`: [`Metrics`].
+//! - `ruleset`: the rules for each Service address, and the journal of changes.
+//! - `compile`: pure compilation of Services and EndpointSlices to rules; [`Compiler`] does it incrementally.
+//! - `dataplane`: the backend trait. `nftables`: [`Nftables`], nftables over netlink. `userspace`: [`Userspace`], an
+//!   unprivileged socket proxy, which does not enforce network policies. `testing` (feature): an in-memory dataplane
+//!   and the conformance suite.
+//! - `driver`: [`Proxy`], the watch and sync loop; `health`: [`HealthPorts`]; `metrics`: [`Metrics`].
 //! - `settings`: [`Settings`], a `KubeProxyConfiguration`.
-//! - [`dns`]: names for services and pods; [`policy`]: who may talk to whom. Each is usable alone.
+//! - [`dns`]: cluster DNS; [`policy`]: NetworkPolicy evaluation and enforcement. Each is usable on its own.
 
 mod compile;
 mod config;
@@ -68,3 +68,7 @@ pub use ruleset::{
 };
 pub use settings::{LocalTraffic, Mode, NodePorts, Settings, Tracking};
 pub use userspace::{Userspace, UserspaceConfig};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -22,10 +22,11 @@ type Seconds = Gauge<f64, AtomicU64>;
 /// One application serves both families, and counts for each.
 const FAMILIES: [OfFamily; 2] = [[("ip_family", "IPv4")], [("ip_family", "IPv6")]];
 
-/// The proxy's metrics. Clones count together; [`register`](Metrics::register) makes them visible.
+/// The proxy's Prometheus metrics. Clones share their values; [`register`](Metrics::register) exposes them.
 ///
-/// These are upstream's for all modes and for nftables, without `proxy_healthz_total` and `proxy_livez_total`, which belong to whoever serves
-/// these paths, and without those about reconciling connections, of which only those are looked at that have to go.
+/// These are upstream kube-proxy's common and nftables metrics, except `proxy_healthz_total` and `proxy_livez_total`,
+/// which belong to the server of those paths, and the conntrack reconciler's, since only the entries to be deleted are
+/// examined here.
 #[derive(Debug, Clone, Default)]
 pub struct Metrics(Arc<Families>);
 
@@ -78,7 +79,7 @@ impl Default for Families {
 }
 
 impl Metrics {
-    /// Adds everything to a registry. Counters get the suffix `_total` when they are encoded.
+    /// Registers all metrics. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
         let (registry, all) = (registry.sub_registry_with_prefix("kubeproxy"), &*self.0);
         let sync = [

@@ -17,7 +17,7 @@ const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 /// Label of objects of headless services.
 const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 
-/// Compiles everything at once; the order of the objects does not matter.
+/// Compiles Services and EndpointSlices into a ruleset in one go; their order does not matter.
 pub fn compile<'a>(
     services: impl IntoIterator<Item = &'a Service>,
     slices: impl IntoIterator<Item = &'a EndpointSlice>,
@@ -36,8 +36,8 @@ pub fn compile<'a>(
 
 /// Keeps a ruleset up to date, one object at a time.
 ///
-/// Objects are taken in with `set_*` and `remove_*`, which only mark services as changed; [`Compiler::refresh`] compiles
-/// those. So a service with a hundred changed slices is compiled once.
+/// `set_*` and `remove_*` only mark Services as dirty, and [`Compiler::refresh`] compiles those. A Service with a
+/// hundred changed EndpointSlices is therefore compiled once.
 #[derive(Debug)]
 pub struct Compiler {
     config: Config,
@@ -54,7 +54,7 @@ pub struct Compiler {
 }
 
 impl Compiler {
-    /// A compiler that knows no objects.
+    /// Creates an empty compiler.
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self {
@@ -70,7 +70,7 @@ impl Compiler {
         }
     }
 
-    /// Takes note of the node's zone; everything is compiled again if it is another one.
+    /// Sets the node's zone; if it changed, everything is recompiled.
     pub fn set_zone(&mut self, zone: &str) {
         if self.config.zone != zone {
             zone.clone_into(&mut self.config.zone);
@@ -78,7 +78,7 @@ impl Compiler {
         }
     }
 
-    /// Takes in a new or changed service.
+    /// Adds or updates a Service.
     pub fn set_service(&mut self, service: Service) {
         let name = key(&service.metadata);
         if handled(&service.metadata) {
@@ -89,14 +89,14 @@ impl Compiler {
         }
     }
 
-    /// Forgets a service, by `namespace/name`.
+    /// Removes a Service, by `namespace/name`.
     pub fn remove_service(&mut self, name: &str) {
         if self.services.remove(name).is_some() {
             self.changed.insert(name.to_owned());
         }
     }
 
-    /// Takes in a new or changed slice.
+    /// Adds or updates an EndpointSlice.
     pub fn set_slice(&mut self, slice: EndpointSlice) {
         let name = key(&slice.metadata);
         let owner = owner(&slice.metadata).filter(|_| handled(&slice.metadata));
@@ -110,7 +110,7 @@ impl Compiler {
         }
     }
 
-    /// Forgets a slice, by `namespace/name`.
+    /// Removes an EndpointSlice, by `namespace/name`.
     pub fn remove_slice(&mut self, name: &str) {
         let Some(owner) = self.owners.remove(name) else {
             return;
@@ -124,19 +124,19 @@ impl Compiler {
         self.changed.insert(owner);
     }
 
-    /// Forgets every service that is not among `names`.
+    /// Removes every Service that is not in `names`.
     pub fn retain_services(&mut self, names: &BTreeSet<String>) {
         let gone: Vec<_> = self.services.keys().filter(|name| !names.contains(*name)).cloned().collect();
         gone.iter().for_each(|name| self.remove_service(name));
     }
 
-    /// Forgets every slice that is not among `names`.
+    /// Removes every EndpointSlice that is not in `names`.
     pub fn retain_slices(&mut self, names: &BTreeSet<String>) {
         let gone: Vec<_> = self.owners.keys().filter(|name| !names.contains(*name)).cloned().collect();
         gone.iter().for_each(|name| self.remove_slice(name));
     }
 
-    /// Compiles what changed and gives the rules as they are now.
+    /// Recompiles the changed Services and returns the current ruleset.
     pub fn refresh(&mut self) -> &Ruleset {
         for name in std::mem::take(&mut self.changed) {
             let slices: Vec<_> = self.slices.get(&name).into_iter().flat_map(BTreeMap::values).collect();
@@ -166,7 +166,7 @@ impl Compiler {
         self.unserved_sum.replace(old.unwrap_or_default(), unserved);
     }
 
-    /// What load balancers ask this node, by the service's `namespace/name`, as of the last [`Compiler::refresh`].
+    /// The load balancer health checks by the Service's `namespace/name`, as of the last [`Compiler::refresh`].
     #[must_use]
     pub fn health_checks(&self) -> &BTreeMap<String, HealthCheck> {
         &self.health_checks

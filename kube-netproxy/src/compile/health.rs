@@ -4,11 +4,12 @@ use k8s_openapi::api::core::v1::ServiceSpec;
 
 use crate::Family;
 
-/// A load balancer's question to a node: does it have endpoints of the service?
+/// A Service's load balancer health check, which reports whether this node has local endpoints.
+#[doc(alias = "healthCheckNodePort")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HealthCheck {
-    /// The port on the node that is asked, over HTTP.
+    /// The `healthCheckNodePort`, served over HTTP.
     pub port: u16,
     /// Ready endpoints on this node.
     pub local_endpoints: usize,

@@ -26,9 +26,10 @@ pub(super) struct Compiled {
     pub(super) unserved: Unserved,
 }
 
-/// Compiles one service with the slices that belong to it; `None` when this proxy has nothing to do for it.
+/// Compiles one Service with its EndpointSlices; `None` if this proxy has nothing to do for it.
 ///
-/// Addresses that only some sources may use drop everything here; a [`crate::Compiler`] also tells who those are.
+/// Addresses restricted by `loadBalancerSourceRanges` drop all traffic in the result; a [`crate::Compiler`] also
+/// records the allowed sources.
 #[must_use]
 pub fn compile_service(
     service: &Service,

@@ -15,29 +15,31 @@ use crate::{Error, Result};
 pub struct Config {
     /// The cluster's domain. Default: `cluster.local`.
     pub cluster_domain: String,
-    /// Servers asked for all other names, in this order. Default: none; such names are refused.
+    /// Upstream nameservers for all other names, tried in order. Default: none; such queries are refused.
     pub upstreams: Vec<SocketAddr>,
-    /// Servers that know a domain better, by its name: `corp.example` and all names below it are asked of these alone. Default: none.
+    /// Stub domains and their nameservers: queries for `corp.example` and all names below it go only to the servers
+    /// listed for it. Default: none.
     pub stub_domains: BTreeMap<String, Vec<SocketAddr>>,
-    /// How far search lists are followed for [pods that are known](super::Dns::with_pods_of). Default: to names of the cluster.
+    /// How far the search path is resolved server-side for [watched pods](super::Dns::with_pods_of). Default: to
+    /// cluster names.
     pub shortcuts: Shortcuts,
-    /// The node's own search list, which its pods have after the cluster's domains. Default: none.
+    /// The node's search domains, which follow the cluster's in its pods' search path. Default: none.
     pub search_domains: Vec<String>,
-    /// Whom the server is for, by address; questions of others are refused. Default: empty, for everybody who reaches it.
+    /// CIDRs of the allowed clients; queries from others are refused. Default: empty, all clients are allowed.
     pub clients: Vec<IpNet>,
-    /// Seconds for which clients may keep answers about the cluster. Default: 30.
+    /// TTL of cluster records, in seconds. Default: 30.
     pub ttl: u32,
-    /// Time an upstream has to answer before the next is asked. Default: 2 s.
+    /// Timeout for one upstream before the next is tried. Default: 2 s.
     pub upstream_timeout: Duration,
-    /// Questions forwarded at a time; more are answered with "server failure". Default: 1000.
+    /// Maximum concurrent forwarded queries; further ones get `SERVFAIL`. Default: 1000.
     pub in_flight: usize,
-    /// Forwarded answers kept. Default: 10,000.
+    /// Maximum number of cached upstream responses. Default: 10,000.
     pub cache_entries: usize,
-    /// Longest time for which a forwarded answer is kept. Default: 1 h.
+    /// Maximum time an upstream response is cached. Default: 1 h.
     pub cache_ttl: Duration,
-    /// TCP connections at a time; more wait. Default: 256.
+    /// Maximum concurrent TCP connections; further ones wait. Default: 256.
     pub connections: usize,
-    /// Silence after which a TCP connection is closed. Default: 10 s.
+    /// Idle timeout of a TCP connection. Default: 10 s.
     pub idle_timeout: Duration,
 }
 
@@ -87,7 +89,7 @@ impl Config {
             let mut name =
                 Name::from_ascii(domain).map_err(|error| invalid(format!("{domain:?}: {error}")))?;
             if servers.is_empty() {
-                return Err(invalid(format!("{domain:?} has no servers")));
+                return Err(invalid(format!("{domain:?} has no nameservers")));
             }
             name.set_fqdn(true);
             stubs.push((name.to_lowercase(), servers.clone()));
@@ -108,7 +110,7 @@ impl Config {
         names.map_err(|error| Error::Invalid { field: "search_domains", reason: error.to_string() })
     }
 
-    /// Says whether the values make sense.
+    /// Validates the configuration.
     ///
     /// # Errors
     /// [`Error::Invalid`] names the field.
@@ -118,7 +120,7 @@ impl Config {
         self.search()?;
         for (field, value) in [("in_flight", self.in_flight), ("connections", self.connections)] {
             if value == 0 {
-                return Err(Error::Invalid { field, reason: "must be more than zero".into() });
+                return Err(Error::Invalid { field, reason: "must be greater than zero".into() });
             }
         }
         Ok(())

@@ -21,7 +21,8 @@ use super::{Config, Records, Upstreams, listen};
 use crate::feed::{Feed, Selection};
 use crate::{Error, Result};
 
-/// Cluster DNS for one cluster.
+/// The cluster DNS server.
+#[doc(alias("CoreDNS", "kube-dns"))]
 pub struct Dns {
     client: Client,
     config: Config,
@@ -39,8 +40,8 @@ impl fmt::Debug for Dns {
 }
 
 impl Dns {
-    /// A server that does nothing until it is run. Identifiers of forwarded questions come from a generator that nobody can
-    /// foresee.
+    /// Creates a server, which does nothing until it is run. IDs of forwarded queries come from an unpredictable random
+    /// number generator.
     ///
     /// # Errors
     /// [`Error::Invalid`] for the configuration.
@@ -48,7 +49,7 @@ impl Dns {
         Self::with_random(client, config, fastrand::Rng::new())
     }
 
-    /// As [`Dns::new`], with a generator of random numbers, for tests that are to be repeatable.
+    /// Creates a server with the given random number generator, for reproducible tests; see [`Dns::new`].
     ///
     /// # Errors
     /// [`Error::Invalid`] for the configuration.
@@ -74,8 +75,8 @@ impl Dns {
         })
     }
 
-    /// Also answers these clients, beside those of [`Config::clients`], as they change: the other nodes of the cluster, say, whose pods come under
-    /// their node's address.
+    /// Also allows this changing set of clients, in addition to [`Config::clients`]: for example the other nodes, whose
+    /// pods' queries arrive with the node's address.
     #[must_use]
     pub fn with_clients(mut self, clients: watch::Receiver<Vec<IpAddr>>) -> Self {
         // Nobody else has it before it runs.
@@ -85,7 +86,7 @@ impl Dns {
         self
     }
 
-    /// Takes [`Config::upstreams`] and [`Config::search_domains`] from here, as they change.
+    /// Takes [`Config::upstreams`] and [`Config::search_domains`] from a watch channel, following its updates.
     #[must_use]
     pub fn with_upstreams(mut self, mut upstreams: watch::Receiver<Upstreams>) -> Self {
         upstreams.mark_changed();
@@ -93,7 +94,7 @@ impl Dns {
         self
     }
 
-    /// Also follows the pods of a node, which then get [`Config::shortcuts`].
+    /// Also watches the pods of `node`, enabling [`Config::shortcuts`] for them.
     #[must_use]
     pub fn with_pods_of(mut self, node: &str) -> Self {
         self.pods = Some(
@@ -102,7 +103,7 @@ impl Dns {
         self
     }
 
-    /// Also follows a ConfigMap, which may be missing. One that makes no sense changes nothing.
+    /// Also watches a ConfigMap, which need not exist. An invalid one leaves the settings unchanged.
     ///
     /// | key | example | effect |
     /// |---|---|---|
@@ -118,7 +119,7 @@ impl Dns {
         self
     }
 
-    /// Becomes true when everything in the cluster is known. Until then the cluster's names give "server failure".
+    /// Becomes true once the initial sync is complete. Until then queries for cluster names get `SERVFAIL`.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
@@ -127,7 +128,7 @@ impl Dns {
     /// Serves on these sockets until `shutdown`.
     ///
     /// # Errors
-    /// [`Error::Stopped`] when the cluster's events end, which a client does not do by itself.
+    /// [`Error::Stopped`] if the watch streams end, which a client never causes by itself.
     pub fn run(
         self,
         udp: UdpSocket,

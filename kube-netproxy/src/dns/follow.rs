@@ -54,7 +54,7 @@ pub(super) async fn settings(
             // One that makes no sense must not keep later changes of the machine's servers from counting.
             Either::Left(new) => match forwarder(&config, &new, resolver) {
                 Ok(_) => data = new,
-                Err(error) => tracing::warn!(%error, "the settings of cluster DNS stay as they were"),
+                Err(error) => tracing::warn!(%error, "invalid DNS ConfigMap, keeping the previous settings"),
             },
             Either::Right(new) => {
                 (config.upstreams, config.search_domains) = (new.servers, new.search_domains)
@@ -62,7 +62,7 @@ pub(super) async fn settings(
         }
         match forwarder(&config, &data, resolver) {
             Ok(forwarder) => *resolver.forwarder.write() = Arc::new(forwarder),
-            Err(error) => tracing::warn!(%error, "the upstreams of cluster DNS stay as they were"),
+            Err(error) => tracing::warn!(%error, "failed to update DNS upstreams, keeping the previous ones"),
         }
     }
     std::future::pending().await

@@ -96,7 +96,7 @@ impl Forwarder {
                 }
                 // Another one may do better, but if none does, this is the answer.
                 Some(response) => best = best.or(Some(response)),
-                None => tracing::debug!(%upstream, name = %query.name, "no answer"),
+                None => tracing::debug!(%upstream, name = %query.name, "no response from DNS upstream"),
             }
         }
         best.ok_or(ResponseCode::ServFail)

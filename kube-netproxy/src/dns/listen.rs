@@ -44,7 +44,7 @@ async fn send(socket: &UdpSocket, client: SocketAddr, response: Message, limit: 
     if let Some(bytes) = reply::write(response, limit)
         && let Err(error) = socket.send_to(&bytes, client).await
     {
-        tracing::debug!(%client, %error, "cannot answer");
+        tracing::debug!(%client, %error, "failed to send DNS response");
     }
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn tcp(listener: TcpListener, resolver: Arc<Resolver>, connecti
             }
             // Usually too many open files: give others time to end.
             Err(error) => {
-                tracing::debug!(%error, "cannot accept a connection");
+                tracing::debug!(%error, "failed to accept DNS connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }

@@ -1,13 +1,14 @@
-//! Cluster DNS: names for services and pods, after the Kubernetes DNS specification, version 1.1.0.
+//! Cluster DNS: records for Services and pods, following version 1.1.0 of the Kubernetes DNS specification.
 //!
-//! Usable without the rest of the crate. [`Records`] answers questions from what it knows and does nothing else; [`Dns`] keeps
-//! one up to date from a cluster, speaks DNS over sockets that the caller opened, and forwards what is not the cluster's.
+//! Usable without the rest of the crate. [`Records`] only answers queries from the objects it holds; [`Dns`] watches a
+//! cluster to keep it up to date, serves DNS on sockets that the caller opened, and forwards all other queries
+//! upstream.
 //!
-//! Answers of others are kept for as long as they hold, also that there is no such name. A server that does not answer is asked after the others for a
-//! while. Stub domains have servers of their own. A [ConfigMap](Dns::with_config_map) can name all these servers, and
-//! [pods that are known](Dns::with_pods_of) get [`Shortcuts`] through their search lists.
+//! Upstream responses are cached for their TTL, including `NXDOMAIN`. An upstream that does not respond is tried last
+//! for a while. Stub domains have their own nameservers. A [ConfigMap](Dns::with_config_map) can configure all these
+//! servers, and [watched pods](Dns::with_pods_of) get their search path resolved server-side ([`Shortcuts`]).
 //!
-//! It does no DNSSEC and no zone transfers.
+//! DNSSEC and zone transfers are not supported.
 //!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> std::io::Result<()> {

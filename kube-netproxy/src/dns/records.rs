@@ -19,30 +19,32 @@ const VERSION: &str = "1.1.0";
 /// Longest chain of services that name each other.
 const MAX_ALIASES: usize = 8;
 
-/// What the cluster says about a name.
+/// The result of looking up a name in the cluster's records.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
-    /// The name is not the cluster's; others may know it.
+    /// The name is outside the cluster's zones; an upstream may know it.
     Foreign,
-    /// There is no such name.
+    /// The name does not exist (`NXDOMAIN`).
+    #[doc(alias = "NXDOMAIN")]
     NoName,
-    /// These records, which may be none: the name exists, but has nothing of the wanted type.
+    /// The matching records; empty if the name exists but has none of the queried type (NODATA).
     Records {
-        /// Answers to the question.
+        /// The answer section.
         answers: Vec<Record>,
-        /// Addresses of names in the answers.
+        /// The additional section: addresses of the names in the answers.
         additionals: Vec<Record>,
     },
-    /// The name stands for another one, which is not the cluster's.
+    /// The name is an alias (CNAME) of a name outside the cluster.
+    #[doc(alias = "CNAME")]
     Alias {
-        /// The records that say so.
+        /// The CNAME records.
         answers: Vec<Record>,
-        /// The other name.
+        /// The canonical name.
         target: Name,
     },
 }
 
-/// What is known about the cluster: services and their endpoints.
+/// The cluster's DNS records, derived from Services and EndpointSlices.
 #[derive(Debug, Clone)]
 pub struct Records {
     pub(super) domain: Name,
@@ -57,7 +59,7 @@ pub struct Records {
 }
 
 impl Records {
-    /// Knows nothing but the domain.
+    /// Creates an empty record set for the cluster domain.
     ///
     /// # Errors
     /// [`crate::Error::Invalid`] for the configuration.
@@ -75,20 +77,20 @@ impl Records {
         })
     }
 
-    /// Takes in a new or changed service.
+    /// Adds or updates a Service.
     pub fn set_service(&mut self, service: Service) {
         let name = key(&service.metadata);
         self.services.insert(name.clone(), service);
         self.refresh(&name);
     }
 
-    /// Forgets a service, by `namespace/name`.
+    /// Removes a Service, by `namespace/name`.
     pub fn remove_service(&mut self, name: &str) {
         self.services.remove(name);
         self.refresh(name);
     }
 
-    /// Takes in a new or changed slice.
+    /// Adds or updates an EndpointSlice.
     pub fn set_slice(&mut self, slice: EndpointSlice) {
         let name = key(&slice.metadata);
         let owner =
@@ -105,7 +107,7 @@ impl Records {
         }
     }
 
-    /// Forgets a slice, by `namespace/name`.
+    /// Removes an EndpointSlice, by `namespace/name`.
     pub fn remove_slice(&mut self, name: &str) {
         let Some(owner) = self.owners.remove(name) else { return };
         if let Some(slices) = self.slices.get_mut(&owner) {
@@ -152,7 +154,7 @@ impl Records {
         self.entries.contains_key(&format!("{namespace}/{name}"))
     }
 
-    /// Answers a question.
+    /// Answers a query.
     #[must_use]
     pub fn lookup(&self, name: &Name, kind: RecordType) -> Answer {
         let mut answers = Vec::new();
@@ -318,7 +320,7 @@ impl Records {
         answers(full.map(|target| self.record(name, RData::PTR(PTR(target)))).collect())
     }
 
-    /// The record that goes with denials, for how long they hold.
+    /// The SOA record sent with negative responses, which sets how long they may be cached.
     #[must_use]
     pub fn soa(&self) -> Record {
         let below = |label: &str| self.domain.prepend_label(label).unwrap_or_else(|_| self.domain.clone());

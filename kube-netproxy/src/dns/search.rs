@@ -9,20 +9,22 @@ use k8s_openapi::api::core::v1::Pod;
 use super::forward::Forwarder;
 use super::{Answer, Records};
 
-/// How far a pod's search list is followed for it.
+/// How far a pod's DNS search path is resolved server-side, like CoreDNS's `autopath`.
 ///
-/// A pod in `shop` that wants `db.other` first asks for `db.other.shop.svc.cluster.local`. It is told that this is an alias of the name at
-/// which its search would end, with that one's addresses. Names below a Service of its own namespace are always taken as they are.
+/// A pod in `shop` that resolves `db.other` first queries `db.other.shop.svc.cluster.local`. The response is a CNAME to
+/// the name at which its search would end, with that name's addresses. Names below a Service in the pod's own namespace
+/// are always taken literally.
+#[doc(alias = "autopath")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Shortcuts {
-    /// Not at all.
+    /// Disabled.
     None,
-    /// To names of the cluster.
+    /// Resolves to cluster names only.
     #[default]
     Cluster,
-    /// Also to the names of others. A pod that means `db-0.app.shop.svc.cluster.local` while there is no Service `app` then gets the world's
-    /// `db-0.app`: the two questions look the same.
+    /// Also resolves to external names. A pod that means `db-0.app.shop.svc.cluster.local` while there is no Service
+    /// `app` then gets the public `db-0.app`: the two queries are indistinguishable.
     All,
 }
 

@@ -2,18 +2,18 @@
 
 use std::net::SocketAddr;
 
-/// Whom the machine itself asks, and its search list.
+/// The host's nameservers and search domains.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Upstreams {
-    /// The servers, in order.
+    /// The nameservers, in order.
     pub servers: Vec<SocketAddr>,
-    /// The search list.
+    /// The search domains.
     pub search_domains: Vec<String>,
 }
 
 impl Upstreams {
-    /// What a `resolv.conf` says. Lines that make no sense are skipped, as the C library does.
+    /// Parses a `resolv.conf`. Invalid lines are skipped, as in the C library.
     #[must_use]
     pub fn from_resolv_conf(text: &str) -> Self {
         let mut found = Self::default();

@@ -48,7 +48,7 @@ impl Monitor {
             // A bound socket may be bound again to other groups.
             let groups = if listens { CHANGES } else { 0 };
             if let Err(error) = net::bind(&self.fd, &SocketAddrNetlink::new(self.number, groups)) {
-                tracing::debug!(%error, "cannot listen to changes of the packet filter");
+                tracing::debug!(%error, "failed to update the subscription to nftables events");
             }
         }
     }

@@ -67,7 +67,7 @@ impl Socket {
         match refused {
             Some(error) => Err(error),
             None if acknowledged => Ok(()),
-            None => Err(Error::Malformed { what: "netlink answer: no acknowledgement" }),
+            None => Err(Error::Malformed { what: "netlink response: missing acknowledgement" }),
         }
     }
 
@@ -88,7 +88,7 @@ impl Socket {
                 }
             }
         }
-        Err(Error::Malformed { what: "netlink dump: no end" })
+        Err(Error::Malformed { what: "netlink dump: missing end marker" })
     }
 
     fn send(&mut self, bytes: &[u8]) -> Result<()> {
@@ -122,7 +122,7 @@ impl Socket {
 
 fn refusal(message: u32, source: io::Error) -> Error {
     match source.kind() {
-        io::ErrorKind::PermissionDenied => Error::Denied { action: "change the packet filter" },
+        io::ErrorKind::PermissionDenied => Error::Denied { action: "modify netfilter rules" },
         _ => Error::Refused { message, source },
     }
 }
@@ -140,7 +140,7 @@ fn error_code(payload: &[u8]) -> Result<Option<io::Error>> {
 /// The number by which the kernel knows a socket, and names it to others.
 pub(super) fn number_of(fd: &OwnedFd) -> Result<u32> {
     let named = net::getsockname(fd).and_then(netlink::SocketAddrNetlink::try_from);
-    Ok(named.map_err(|e| Error::io("name a netfilter socket")(e.into()))?.pid())
+    Ok(named.map_err(|e| Error::io("get the address of a netfilter socket")(e.into()))?.pid())
 }
 
 /// One message of a datagram.

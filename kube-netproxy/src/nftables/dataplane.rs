@@ -18,14 +18,15 @@ use crate::{
     Applied, Change, Changes, Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, Version,
 };
 
-/// The kernel's packet filter, in the network namespace of the thread that made the value.
+/// The nftables dataplane, in the network namespace of the thread that created it.
 ///
 /// Needs `CAP_NET_ADMIN` in that namespace and a kernel of 5.13 or newer with `nf_tables` and its NAT, FIB, REJECT and NUMGEN
 /// expressions. Rules stay in force when the value is dropped; [`Dataplane::cleanup`] removes them.
 ///
-/// A table that begins with at least 4,096 ports of Services has room for four times as many, and for four times their endpoints. Beyond that
-/// it is made anew in one transaction: connections stay, session affinity begins again. While anybody else on the machine listens to changes of
-/// the packet filter, another value of this type too, the kernel spends a page of memory on each element of a transaction.
+/// A table that is created with at least 4,096 Service ports is sized for four times as many ports and endpoints.
+/// Beyond that it is rebuilt in one transaction: connections survive, but session affinity is reset. While anything
+/// else on the host monitors nftables events, including another instance of this type, the kernel allocates a page of
+/// memory for each element of a transaction.
 #[derive(Debug)]
 pub struct Nftables {
     inner: Arc<Mutex<Inner>>,
@@ -91,10 +92,11 @@ struct Job {
 }
 
 impl Nftables {
-    /// Opens the packet filter of the calling thread's network namespace and changes nothing yet.
+    /// Connects to nftables in the calling thread's network namespace, without changing any rules.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for the configuration, [`Error::Denied`] and [`Error::Unsupported`] when the kernel does not let us.
+    /// [`Error::Invalid`] for the configuration, [`Error::Denied`] without permission, [`Error::Unsupported`] without
+    /// kernel support.
     pub fn new(config: Config) -> Result<Self> {
         config.validate()?;
         let (socket, monitor) = (Socket::open()?, Arc::new(Monitor::open()?));
@@ -154,7 +156,7 @@ impl Dataplane for Nftables {
         let done = match self.blocking(move |inner| inner.run(job)).await {
             // Somebody else changed our table, say by flushing all tables, or it is full. Build it anew, at once.
             Err(Error::Refused { message, source }) if base.is_some() => {
-                tracing::warn!(message, %source, "the kernel's tables are full or not as they were left, rebuilding them");
+                tracing::warn!(message, %source, "nftables tables are full or were modified externally, rebuilding them");
                 let job = Job::new(ruleset, None);
                 self.blocking(move |inner| inner.run(job)).await
             }

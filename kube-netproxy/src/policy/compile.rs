@@ -14,7 +14,7 @@ use crate::Protocol;
 type Group = (Arc<str>, BTreeSet<IpAddr>);
 
 impl Policies {
-    /// What the policies mean for the pods of a node.
+    /// Compiles the policies into the rules for the pods of `node`.
     #[must_use]
     pub fn rules_for(&self, node: &str) -> PolicyRules {
         let mut rules = PolicyRules::default();

@@ -27,13 +27,14 @@ use crate::{Dataplane, Error, Result};
 /// Settings of an [`Enforcer`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnforcerConfig {
-    /// Name of the node whose pods are looked after.
+    /// Name of the node on which policies are enforced.
     pub node_name: String,
-    /// Least time between two applications of changed rules; changes in between are gathered. Default: 10 ms.
+    /// Minimum interval between two rule syncs; changes in between are batched. Default: 10 ms.
     pub min_sync_period: Duration,
-    /// Time after which a failed application is tried again. Default: 1 s.
+    /// Delay before a failed sync is retried. Default: 1 s.
     pub retry_period: Duration,
-    /// Longest time for which the [`Gate`] holds a pod back. Default: 20 s.
+    /// Maximum time the [`Gate`] blocks a pod. Default: 20 s.
+    #[doc(alias = "timeout")]
     pub patience: Duration,
 }
 
@@ -53,7 +54,7 @@ const WAITING: usize = 256;
 /// How long the first rules wait for EndpointSlices, which a client may not be allowed to read.
 const SLICES_WITHIN: Duration = Duration::from_secs(2);
 
-/// Keeps the network policies of a cluster in force for the pods of one node.
+/// Enforces a cluster's NetworkPolicies for the pods of one node.
 pub struct Enforcer {
     client: Client,
     dataplane: Arc<dyn Dataplane>,
@@ -102,8 +103,9 @@ impl Versioned for Object {
 }
 
 impl Enforcer {
-    /// An enforcer that does nothing until it is run. The client has to read pods, namespaces and network policies of the whole cluster,
-    /// and for [built-in DNS and ingress](Policies::set_endpoint_slice) the EndpointSlices of `kube-system`.
+    /// Creates an enforcer, which does nothing until it is run. The client needs cluster-wide permission to read Pods,
+    /// Namespaces and NetworkPolicies, and for [built-in DNS and ingress](Policies::set_endpoint_slice) the
+    /// EndpointSlices in `kube-system`.
     #[must_use]
     pub fn new(client: Client, dataplane: Arc<dyn Dataplane>, config: EnforcerConfig) -> Self {
         let (sender, admissions) = mpsc::channel(WAITING);
@@ -111,13 +113,13 @@ impl Enforcer {
         Self { client, dataplane, config, gate, admissions, ready: watch::Sender::default() }
     }
 
-    /// Holds new pods of the node back until their policies are in force.
+    /// Returns the gate that blocks the node's new pods until their policies are enforced.
     #[must_use]
     pub fn gate(&self) -> Gate {
         self.gate.clone()
     }
 
-    /// Becomes true when the policies that there are have been applied once.
+    /// Becomes true once the existing policies have been applied for the first time.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
@@ -126,7 +128,7 @@ impl Enforcer {
     /// Runs until `shutdown`. The rules stay in force afterwards.
     ///
     /// # Errors
-    /// Only what trying again cannot heal: [`Error::Denied`], [`Error::Unsupported`].
+    /// Only permanent errors: [`Error::Denied`], [`Error::Unsupported`].
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
         Box::pin(self.keep_in_force(shutdown))
     }
@@ -138,7 +140,9 @@ impl Enforcer {
         let dataplane = self.dataplane.clone();
         match dataplane.honours_egress_to_node() {
             true => state.policies.restrict_egress_to_node(),
-            false => tracing::warn!("this dataplane lets pods reach their node whatever egress policies say"),
+            false => tracing::warn!(
+                "dataplane does not enforce egress policies on traffic from pods to their node"
+            ),
         }
         loop {
             let known = state.is_complete();
@@ -161,7 +165,7 @@ impl Enforcer {
                     dirty = true;
                 }
                 () = dataplane.disturbed(), if !dirty => {
-                    tracing::warn!("somebody else changed the rules of network policies, restoring them");
+                    tracing::warn!("NetworkPolicy rules were modified externally, restoring them");
                     (dirty, due) = (true, due.max(Instant::now()) + self.config.min_sync_period);
                 }
             }
@@ -200,7 +204,7 @@ impl Enforcer {
             }
             Err(error @ (Error::Denied { .. } | Error::Unsupported { .. })) => Err(error),
             Err(error) => {
-                tracing::warn!(%error, "cannot apply network policies, trying again");
+                tracing::warn!(%error, "failed to sync NetworkPolicy rules, retrying");
                 Ok(false)
             }
         }

@@ -6,41 +6,41 @@ use std::sync::Arc;
 
 use crate::Protocol;
 
-/// A connection that somebody wants to make, as it is behind a Service.
+/// A connection attempt, with the destination after Service translation (DNAT).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Flow {
-    /// Who begins.
+    /// The source address.
     pub from: IpAddr,
-    /// Who is to answer.
+    /// The destination address.
     pub to: IpAddr,
     /// The transport protocol.
     pub protocol: Protocol,
-    /// The port of who is to answer.
+    /// The destination port.
     pub port: u16,
 }
 
 impl Flow {
-    /// A connection.
+    /// Creates a flow.
     #[must_use]
     pub fn new(from: IpAddr, to: IpAddr, protocol: Protocol, port: u16) -> Self {
         Self { from, to, protocol, port }
     }
 
-    /// One over TCP.
+    /// Creates a TCP flow.
     #[must_use]
     pub fn tcp(from: IpAddr, to: IpAddr, port: u16) -> Self {
         Self::new(from, to, Protocol::Tcp, port)
     }
 }
 
-/// What one side's policies say.
+/// The policy decision for one side of a flow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Decision {
     /// There is no pod on this side.
     NoPod,
-    /// No policy selects the pod for this direction.
+    /// No policy selects the pod for this direction: it is non-isolated.
     Open,
     /// Both sides are the same pod, or a pod and its node where that is exempt.
     Near,
@@ -48,7 +48,7 @@ pub enum Decision {
     Allowed {
         /// The policy, `namespace/name`.
         policy: Arc<str>,
-        /// The place of the rule in the policy's list, from zero.
+        /// Zero-based index of the rule in the policy.
         rule: usize,
     },
     /// Policies select the pod, and none of their rules allows it.
@@ -58,7 +58,7 @@ pub enum Decision {
     },
 }
 
-/// Whether a connection may be made, and by which policies.
+/// Whether a connection is allowed, and by which policies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Verdict {

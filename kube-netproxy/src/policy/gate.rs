@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::{Error, Result};
 
-/// A pod of this node whose network has been made, and in which nothing runs yet.
+/// A pod on this node whose network is set up but in which nothing runs yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewPod {
     /// Its namespace.
@@ -25,7 +25,8 @@ pub struct NewPod {
 /// A pod, and whom to tell that its policies are in force.
 pub(super) type Admission = (NewPod, oneshot::Sender<()>);
 
-/// Holds a new pod's network back until its policies are in force. Clones lead to the same [`Enforcer`](super::Enforcer).
+/// Blocks a new pod's startup until its network policies are enforced. Clones refer to the same
+/// [`Enforcer`](super::Enforcer).
 #[derive(Debug, Clone)]
 pub struct Gate {
     pub(super) admissions: mpsc::Sender<Admission>,
@@ -33,12 +34,12 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Waits until the policies that are about the pod are in force. To be called between the making of its network and the start of its first
-    /// process.
+    /// Waits until the policies that apply to the pod are enforced. Call it after setting up the pod's network and
+    /// before starting its first process.
     ///
     /// # Errors
-    /// [`Error::Unready`] after the time that the enforcer's configuration allows, [`Error::Stopped`] if the enforcer has ended. The pod must not
-    /// start then; trying again later may succeed.
+    /// [`Error::Unready`] after the enforcer's configured timeout, [`Error::Stopped`] if the enforcer has stopped. The
+    /// pod must not start then; a retry may succeed.
     pub async fn admit(&self, pod: NewPod) -> Result<()> {
         let (done, in_force) = oneshot::channel();
         let wait = async {

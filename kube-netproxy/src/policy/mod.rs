@@ -1,8 +1,9 @@
-//! Network policies (`networking.k8s.io/v1`): who may talk to whom, and why.
+//! NetworkPolicy (`networking.k8s.io/v1`) evaluation and enforcement.
 //!
-//! [`Policies`] knows pods, namespaces and policies and answers [`Policies::decide`], a pure function. [`Policies::rules_for`] compiles the same
-//! knowledge for the pods of one node into [`PolicyRules`], which a [`Dataplane`](crate::Dataplane) enforces. [`Enforcer`] does all that for as
-//! long as a cluster changes, and its [`Gate`] holds a new pod's network back until its policies are in force.
+//! [`Policies`] holds pods, namespaces and policies, and [`Policies::decide`], a pure function, evaluates a connection
+//! against them. [`Policies::rules_for`] compiles them into the [`PolicyRules`] of one node, which a
+//! [`Dataplane`](crate::Dataplane) enforces. [`Enforcer`] watches a cluster and does this continuously, and its
+//! [`Gate`] blocks a new pod until its policies are enforced.
 //!
 //! ```
 //! use kube_netproxy::policy::{Flow, Policies};
@@ -26,17 +27,18 @@
 //! ```
 //!
 //! # Rules
-//! - A pod that no policy selects for a direction is open in that direction. One that is selected may do what some rule of some policy allows.
-//! - Addresses and ports are those behind a Service: what is sent to a Service counts as sent to its endpoint.
+//! - A pod that no policy selects for a direction is non-isolated in that direction. For an isolated pod, traffic is
+//!   allowed if any rule of any policy allows it.
+//! - Policies apply after Service translation (DNAT): traffic to a Service counts as traffic to its endpoint.
 //! - A pod always reaches itself, and its node always reaches it, so that probes work.
 //! - With [`Policies::restrict_egress_to_node`], which an [`Enforcer`] sets where its dataplane can, a pod's own node is an address like
 //!   any other, to be allowed by an `ipBlock`. Otherwise every pod reaches its node.
-//! - Cluster DNS and the ingress proxy, where they are processes of the nodes, are pods in `kube-system` to egress rules: see
-//!   [`Policies::set_endpoint_slice`].
-//! - Pods in the host's network are their node: policies do not select them, and no selector of pods matches them.
-//! - Connections that exist live on when policies change, if the kernel tracks connections; where Services are served it does.
+//! - Where cluster DNS and the ingress proxy run as node processes, egress rules treat them as pods in `kube-system`:
+//!   see [`Policies::set_endpoint_slice`].
+//! - `hostNetwork` pods count as their node: policies do not select them, and no pod selector matches them.
+//! - Established connections survive policy changes if conntrack is active, as it is wherever Services are proxied.
 //! - A policy that is deleted with its namespace stays until the last pod there is gone.
-//! - A selector that makes no sense selects every pod of the policy's namespace, and as a peer nobody.
+//! - An invalid selector selects every pod in the policy's namespace; as a peer it matches nothing.
 //! - An address that a node reuses belongs to the pod that got it last.
 
 mod builtin;

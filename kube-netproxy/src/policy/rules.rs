@@ -9,15 +9,16 @@ use ipnet::IpNet;
 use super::Flow;
 use crate::Protocol;
 
-/// What the policies of a cluster mean for the pods of one node. A pod that is missing is open in that direction.
+/// The compiled network policy rules for the pods of one node. A pod without an entry is non-isolated in that
+/// direction.
 ///
-/// Connections of a pod to itself, those from its node, and those that exist always pass.
+/// Traffic from a pod to itself, traffic from its node, and established connections are always allowed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PolicyRules {
-    /// What may come to a pod, by its address.
+    /// The allowed ingress traffic, by pod IP.
     pub ingress: BTreeMap<IpAddr, Arc<[Allowance]>>,
-    /// What a pod may send, by its address.
+    /// The allowed egress traffic, by pod IP.
     pub egress: BTreeMap<IpAddr, Arc<[Allowance]>>,
     /// Whether `egress` also holds for what a pod sends to its own node; see
     /// [`Dataplane::honours_egress_to_node`](crate::Dataplane::honours_egress_to_node).
@@ -26,31 +27,33 @@ pub struct PolicyRules {
     pub groups: BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
 }
 
-/// Something that is allowed.
+/// One allow rule: the peers and ports that a policy permits.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Allowance {
-    /// The policy that says so, `namespace/name`.
+    /// The policy that it comes from, `namespace/name`.
     pub policy: Arc<str>,
-    /// Who is on the other side.
+    /// The allowed peers.
     pub peers: Peers,
-    /// The receiver's ports; none for everything, also what has no ports.
+    /// The destination ports; `None` allows all traffic, including protocols without ports.
     pub ports: Option<PortRange>,
 }
 
-/// Who is on the other side.
+/// The peers that a rule allows.
+#[doc(alias = "NetworkPolicyPeer")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Peers {
-    /// Everybody.
+    /// Any address.
     Anybody,
     /// The pods of a group, by its name.
     Group(Arc<str>),
-    /// A range of addresses.
+    /// An `ipBlock`.
+    #[doc(alias = "ipBlock")]
     Range {
-        /// The range.
+        /// The CIDR.
         range: IpNet,
-        /// Parts of it that do not count.
+        /// The excluded CIDRs.
         except: Arc<[IpNet]>,
     },
 }
@@ -68,13 +71,13 @@ pub struct PortRange {
 }
 
 impl PolicyRules {
-    /// Whether nobody is held back.
+    /// Whether no pod is isolated.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ingress.is_empty() && self.egress.is_empty()
     }
 
-    /// What a dataplane does with a new connection, as far as the pods of this node are concerned.
+    /// Whether a dataplane allows a new connection, as far as the pods of this node are concerned.
     #[must_use]
     pub fn allows(&self, flow: &Flow) -> bool {
         let side = |pods: &BTreeMap<IpAddr, Arc<[Allowance]>>, pod, other| {

@@ -22,7 +22,7 @@ pub(super) enum Direction {
     Egress,
 }
 
-/// Pods, namespaces and policies of a cluster. The order in which they become known does not matter.
+/// The pods, namespaces and NetworkPolicies of a cluster. They may be added in any order.
 #[derive(Debug, Clone, Default)]
 pub struct Policies {
     pub(super) pods: BTreeMap<String, Member>,
@@ -40,12 +40,13 @@ pub struct Policies {
 static NO_LABELS: Labels = Labels::new();
 
 impl Policies {
-    /// From now on egress policies also hold for what a pod sends to its own node.
+    /// Makes egress policies also apply to traffic from a pod to its own node.
     pub fn restrict_egress_to_node(&mut self) {
         self.egress_to_node = true;
     }
 
-    /// Takes in a new or changed EndpointSlice. Only those count that are in `kube-system`, managed by `cluster`, and of one of these:
+    /// Adds or updates an EndpointSlice. It is ignored unless it is in `kube-system`, is managed by `cluster`, and
+    /// belongs to one of these Services:
     ///
     /// | Service | labels of the pod that it stands for | ports as policies name them |
     /// |---|---|---|
@@ -58,12 +59,12 @@ impl Policies {
         }
     }
 
-    /// Forgets an EndpointSlice, by `namespace/name`.
+    /// Removes an EndpointSlice, by `namespace/name`.
     pub fn remove_endpoint_slice(&mut self, name: &str) {
         self.builtins.remove(name);
     }
 
-    /// Takes in a new or changed pod.
+    /// Adds or updates a pod.
     pub fn set_pod(&mut self, pod: &Pod) {
         let name = key(&pod.metadata);
         let Some(mut member) = Member::of(pod) else { return self.remove_pod(&name) };
@@ -109,7 +110,7 @@ impl Policies {
         }
     }
 
-    /// Forgets a pod, by `namespace/name`.
+    /// Removes a pod, by `namespace/name`.
     pub fn remove_pod(&mut self, name: &str) {
         self.release(name);
         let Some(pod) = self.pods.remove(name) else { return };
@@ -121,31 +122,31 @@ impl Policies {
         }
     }
 
-    /// Takes in a new or changed namespace.
+    /// Adds or updates a namespace.
     pub fn set_namespace(&mut self, namespace: &Namespace) {
         let name = namespace.metadata.name.clone().unwrap_or_default();
         self.namespaces.insert(name, namespace.metadata.labels.clone().unwrap_or_default());
     }
 
-    /// Forgets a namespace.
+    /// Removes a namespace.
     pub fn remove_namespace(&mut self, name: &str) {
         self.namespaces.remove(name);
     }
 
-    /// Takes in a new or changed policy.
+    /// Adds or updates a NetworkPolicy.
     pub fn set_policy(&mut self, policy: &NetworkPolicy) {
         let policy = Policy::of(policy);
         self.retired.remove(&policy.name);
         self.policies.insert(policy.name.clone(), policy);
     }
 
-    /// Forgets a policy, by `namespace/name`.
+    /// Removes a NetworkPolicy, by `namespace/name`.
     pub fn remove_policy(&mut self, name: &str) {
         self.retired.remove(name);
         self.policies.remove(name);
     }
 
-    /// Forgets a policy that is deleted with its namespace as soon as no pod is there any more.
+    /// Removes a NetworkPolicy that is deleted with its namespace, once the namespace has no pods left.
     pub fn retire_policy(&mut self, name: &str) {
         if self.in_namespace(namespace_of(name)).next().is_none() {
             self.remove_policy(name);
@@ -207,7 +208,7 @@ impl Policies {
         about.filter(|(policy, _)| policy.selects(pod)).collect()
     }
 
-    /// May this connection be made, and by which policies?
+    /// Evaluates whether a connection is allowed, and by which policies.
     #[must_use]
     pub fn decide(&self, flow: &Flow) -> Verdict {
         let at = |ip: &IpAddr| self.addresses.get(ip).and_then(|name| self.pods.get_key_value(name));

@@ -13,7 +13,7 @@ pub struct Version {
     number: u64,
 }
 
-/// One thing that differs.
+/// One difference between two versions of a ruleset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Change {
     /// A frontend appeared, changed or vanished.

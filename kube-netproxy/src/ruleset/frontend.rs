@@ -16,7 +16,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// Reads Kubernetes' spelling; nothing means TCP, unknown spellings give `None`.
+    /// Parses a Kubernetes protocol name; no name means TCP, and an unknown one returns `None`.
     #[must_use]
     pub fn parse(name: Option<&str>) -> Option<Self> {
         match name {
@@ -38,7 +38,7 @@ impl Protocol {
     }
 }
 
-/// An IP version.
+/// An IP family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
     /// IPv4.
@@ -64,7 +64,7 @@ impl Family {
     }
 }
 
-/// Where traffic is sent by its sender.
+/// The original destination of Service traffic, before DNAT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Destination {
     /// One virtual address: a cluster IP, an external IP or a load balancer's.
@@ -96,7 +96,7 @@ impl Destination {
 /// What identifies a frontend: destination, protocol and port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FrontendKey {
-    /// Where traffic is sent by its sender.
+    /// The original destination, before DNAT.
     pub destination: Destination,
     /// The transport protocol.
     pub protocol: Protocol,
@@ -119,12 +119,13 @@ impl fmt::Display for Backend {
     }
 }
 
-/// Which sources see the node's address instead of their own at the endpoint.
+/// Which sources are masqueraded (SNAT), so that the endpoint sees the node's address instead of theirs.
+#[doc(alias = "SNAT")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Masquerade {
-    /// Those outside of the cluster's address ranges ([`crate::Config::cluster_cidrs`]).
+    /// Sources outside the pod CIDRs ([`crate::Config::cluster_cidrs`]).
     Outside,
-    /// All.
+    /// All sources.
     Always,
 }
 
@@ -150,17 +151,17 @@ impl Target {
     }
 }
 
-/// What one service address does with its traffic.
+/// The rules for one Service address and port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frontend {
-    /// Whose it is: `namespace/service:port`, for people.
+    /// The owner as `namespace/service:port`, for display.
     pub service: Arc<str>,
     /// What happens to connections; with `local` present, to those that come from inside the cluster.
     pub target: Target,
     /// With `externalTrafficPolicy: Local`, what happens to connections from outside the cluster. They keep their source address.
     pub local: Option<Target>,
-    /// Seconds since its last connection for which a client address keeps its endpoint (`sessionAffinity: ClientIP`).
+    /// The session affinity timeout (`sessionAffinity: ClientIP`), in seconds since the client's last connection.
     pub affinity: Option<u32>,
-    /// Whose source address is hidden.
+    /// Which sources are masqueraded.
     pub masquerade: Masquerade,
 }

@@ -8,13 +8,14 @@ use super::Frontend;
 
 /// A frontend that only some sources may use (`loadBalancerSourceRanges`).
 ///
-/// Whoever does not know of these finds a frontend at their address that drops everything, so that nothing is open by mistake.
+/// This fails closed: a dataplane that ignores these finds a frontend at the same address that drops everything.
+#[doc(alias = "loadBalancerSourceRanges")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Guarded {
     /// What happens to connections of those sources.
     pub frontend: Arc<Frontend>,
-    /// Who may use it: sorted, without overlaps, of the frontend's family.
+    /// The allowed source CIDRs: sorted, non-overlapping, of the frontend's IP family.
     pub sources: Arc<[IpNet]>,
 }
 

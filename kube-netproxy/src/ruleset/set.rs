@@ -7,12 +7,13 @@ use std::sync::Arc;
 use super::changes::Journal;
 use super::{Change, Changes, Frontend, FrontendKey, Guarded, Version};
 
-/// What one service contributes.
+/// The rules of one Service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ServiceRules {
-    /// Its addresses.
+    /// Its frontends.
     pub frontends: BTreeMap<FrontendKey, Arc<Frontend>>,
-    /// Addresses of its endpoints on this node, sorted and without duplicates: they may reach themselves through the service.
+    /// Addresses of its local endpoints, sorted and deduplicated: they may reach themselves through the Service
+    /// (hairpin traffic).
     pub local_endpoints: Vec<IpAddr>,
 }
 
@@ -21,8 +22,8 @@ type Claim = (Arc<str>, Arc<Frontend>);
 
 /// All rules of a node, kept up to date service by service.
 ///
-/// When two services claim one address and port, the one whose `namespace/name` sorts first has it, whatever the order in
-/// which they came; the other gets it as soon as the first lets go.
+/// If two Services claim the same address and port, the one whose `namespace/name` sorts first wins, regardless of
+/// arrival order; the other takes over as soon as the first releases it.
 #[derive(Debug, Clone, Default)]
 pub struct Ruleset {
     services: BTreeMap<Arc<str>, Arc<ServiceRules>>,
@@ -40,7 +41,7 @@ impl PartialEq for Ruleset {
 }
 
 impl Ruleset {
-    /// Replaces what a service (`namespace/name`) contributes; `None` removes it.
+    /// Replaces the rules of a Service (`namespace/name`); `None` removes them.
     pub fn set(&mut self, service: &str, rules: Option<ServiceRules>) {
         let name: Arc<str> = Arc::from(service);
         let new = rules.map(Arc::new);
@@ -64,8 +65,8 @@ impl Ruleset {
         self.count_endpoints(&old.local_endpoints, &new.local_endpoints);
     }
 
-    /// Replaces the frontends of a service that only some sources may use. Each needs one at the same address among the service's
-    /// [`ServiceRules`], for those who do not know of sources.
+    /// Replaces a Service's source-restricted frontends. Each needs a frontend at the same address in the Service's
+    /// [`ServiceRules`], for dataplanes that do not support source ranges.
     pub fn set_guarded(&mut self, service: &str, guarded: BTreeMap<FrontendKey, Guarded>) {
         let old = match guarded.is_empty() {
             true => self.guarded.remove(service),
@@ -118,7 +119,7 @@ impl Ruleset {
         }
     }
 
-    /// What a service contributes.
+    /// The rules of a Service.
     #[must_use]
     pub fn service(&self, service: &str) -> Option<&ServiceRules> {
         self.services.get(service).map(Arc::as_ref)
@@ -142,7 +143,7 @@ impl Ruleset {
         self.claims.get(key)?.first().map(|(_, frontend)| frontend)
     }
 
-    /// What some sources get at an address and port whose frontend drops everything.
+    /// The source-restricted frontend at an address and port whose ordinary frontend drops everything.
     #[must_use]
     pub fn guarded(&self, key: &FrontendKey) -> Option<&Guarded> {
         if self.guarded.is_empty() {
@@ -152,7 +153,7 @@ impl Ruleset {
         self.guarded.get(owner)?.get(key)
     }
 
-    /// The services that have frontends for some sources only.
+    /// The Services that have source-restricted frontends.
     pub fn guarded_services(&self) -> impl Iterator<Item = &str> {
         self.guarded.keys().map(AsRef::as_ref)
     }

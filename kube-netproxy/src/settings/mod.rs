@@ -18,79 +18,83 @@ use crate::{Config, Error, Result};
 use document::{API_VERSION, Document, KIND, Rules};
 pub use tracking::Tracking;
 
-/// What a `KubeProxyConfiguration` of `kubeproxy.config.k8s.io/v1alpha1` says about a proxy and the process around it.
+/// The settings of a proxy and its process, from a `KubeProxyConfiguration` (`kubeproxy.config.k8s.io/v1alpha1`).
 ///
-/// Read and without effect are: the modes' own sections but for masquerading
-/// and the pace; feature gates, logs, profiling, the OOM score, and rate limits of the client. Rules are applied 10 ms after the last time
-/// at the earliest, where upstream waits for a second unless told otherwise.
+/// Parsed but ignored: the per-mode sections except for masquerading and sync periods; feature gates, logging,
+/// profiling, the OOM score, and client rate limits. The minimum sync period defaults to 10 ms, where upstream's is one
+/// second.
+#[doc(alias = "KubeProxyConfiguration")]
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Settings {
-    /// For [`Proxy::new`](crate::Proxy::new); the node's name and addresses are for the process to find out.
+    /// The configuration for [`Proxy::new`](crate::Proxy::new); the process has to fill in the node's name and
+    /// addresses.
     pub proxy: Config,
-    /// How traffic is carried.
+    /// The proxy mode.
     pub mode: Mode,
     /// The kubeconfig to reach the API server with.
     pub kubeconfig: Option<PathBuf>,
-    /// The node's name, if it is not the host's.
+    /// The node name, if it differs from the hostname.
     pub hostname_override: Option<String>,
-    /// The node's address, if it is not the one in the node's object.
+    /// The node IP, if it differs from the one in the Node object.
     pub node_ip: Option<IpAddr>,
-    /// Where to say whether the proxy is well.
+    /// The bind address of the health check server.
     pub healthz_address: SocketAddr,
-    /// Where to show metrics.
+    /// The bind address of the metrics server.
     pub metrics_address: SocketAddr,
-    /// Whether the process ends when it cannot listen there.
+    /// Whether the process exits if it cannot bind these addresses.
     pub bind_hard_fail: bool,
-    /// Which traffic comes from inside the cluster.
+    /// How cluster-internal traffic is detected.
     pub local_traffic: LocalTraffic,
     /// Where node ports are served.
     pub node_ports: NodePorts,
-    /// A proxy that has not applied a change for twice this time is unwell.
+    /// A proxy that has not applied a change for twice this period is unhealthy.
     pub sync_period: Duration,
-    /// What the process is to set in the kernel.
+    /// The conntrack sysctls that the process should set.
     pub tracking: Tracking,
     document: Document,
 }
 
-/// How traffic is carried.
+/// The proxy mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Mode {
-    /// By nftables rules. Upstream's other modes are served by them too: they behave alike.
+    /// nftables rules. Upstream's other modes map to this one, as they behave alike.
     #[default]
     Nftables,
-    /// Through the process, without privileges; upstream has no such mode any more.
+    /// An unprivileged userspace proxy; upstream has removed this mode.
     Userspace,
 }
 
-/// Which traffic comes from inside the cluster.
+/// How cluster-internal traffic is detected (`detectLocalMode`).
+#[doc(alias = "detectLocalMode")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LocalTraffic {
-    /// What comes from [`Config::cluster_cidrs`].
+    /// By a source address in [`Config::cluster_cidrs`].
     ClusterCidr,
-    /// What comes from the pod ranges in the node's object.
+    /// By a source address in the Node's pod CIDRs.
     NodeCidr,
-    /// What comes through [`Config::cluster_interfaces`].
+    /// By arrival on one of [`Config::cluster_interfaces`].
     Interfaces,
 }
 
 /// Where node ports are served.
+#[doc(alias = "nodePortAddresses")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NodePorts {
-    /// Where [`Config::node_port_addresses`] says.
+    /// On the addresses in [`Config::node_port_addresses`].
     Listed,
-    /// On the addresses in the node's object.
+    /// On the Node's addresses.
     Primary,
 }
 
 impl Settings {
-    /// Reads a document in YAML or JSON.
+    /// Parses a `KubeProxyConfiguration` in YAML or JSON.
     ///
     /// # Errors
-    /// [`Error::Settings`] with everything that is wrong, in upstream's words.
+    /// [`Error::Settings`] with all validation errors, worded as upstream's.
     ///
     /// ```
     /// let settings = kube_netproxy::Settings::from_yaml("
@@ -116,17 +120,17 @@ impl Settings {
         }
     }
 
-    /// The document with its defaults written out, in YAML.
+    /// Serializes the configuration as YAML, with defaults filled in.
     ///
     /// # Errors
-    /// [`Error::Settings`] when a value cannot be written, which no document leads to.
+    /// [`Error::Settings`] if a value cannot be serialized, which cannot happen for a parsed configuration.
     pub fn to_yaml(&self) -> Result<String> {
         // By way of a value, whose fields are sorted as upstream's are.
         let value = serde_json::to_value(&self.document).map_err(unreadable)?;
         serde_saphyr::to_string(&value).map_err(unreadable)
     }
 
-    /// The same in JSON, as upstream shows it at `/configz`.
+    /// Serializes the configuration as JSON, with defaults filled in, as upstream serves it at `/configz`.
     #[must_use]
     pub fn to_configz(&self) -> String {
         serde_json::json!({"kubeproxy.config.k8s.io": self.document}).to_string()

@@ -13,7 +13,8 @@ const TIMES: [(&str, &str, &str); 4] = [
 ];
 const SECTION: &str = "KubeProxyConntrackConfiguration";
 
-/// What a configuration says about connection tracking. What it leaves out or sets to zero stays the machine's.
+/// The conntrack settings of a configuration. Omitted or zero values leave the host's settings unchanged.
+#[doc(alias = "conntrack")]
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Tracking {
@@ -44,7 +45,7 @@ impl Tracking {
         Self { per_core, least, fixed }
     }
 
-    /// Files of `/proc/sys/net/netfilter` and their values, for a machine with so many cores.
+    /// The sysctls under `/proc/sys/net/netfilter` and their values, for a host with `cores` CPU cores.
     #[must_use]
     pub fn parameters(&self, cores: u64) -> Vec<(&'static str, u64)> {
         let most = (self.per_core > 0)

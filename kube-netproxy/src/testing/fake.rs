@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::{Applied, Change, Changes, Dataplane, Error, Frontend, FrontendKey, Result, Ruleset, Version};
 
-/// A dataplane that only remembers what it was given, by difference, as a real one would.
+/// An in-memory dataplane that records the rules, updating them incrementally like a real one.
 #[derive(Debug, Default)]
 pub struct FakeDataplane {
     state: Mutex<State>,
@@ -45,13 +45,13 @@ impl FakeDataplane {
         self.state.lock().entries.keys().filter_map(address).collect()
     }
 
-    /// Every application so far.
+    /// The statistics of every sync so far.
     #[must_use]
     pub fn history(&self) -> Vec<Applied> {
         self.state.lock().history.clone()
     }
 
-    /// Lets the next `count` applications fail.
+    /// Makes the next `count` syncs fail.
     pub fn fail(&self, count: usize) {
         self.state.lock().failures = count;
     }

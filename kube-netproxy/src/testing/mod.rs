@@ -1,4 +1,4 @@
-//! A dataplane in memory, and what every dataplane has to pass (feature `testing`).
+//! An in-memory dataplane and the dataplane conformance suite (feature `testing`).
 
 mod fake;
 mod suite;

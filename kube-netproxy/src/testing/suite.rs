@@ -9,7 +9,7 @@ use crate::{
     ServiceRules, Target,
 };
 
-/// Examines a dataplane that holds nothing yet, and leaves it empty.
+/// Runs the conformance suite on an empty dataplane, and leaves it empty.
 ///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {

@@ -18,16 +18,17 @@ use crate::{
     Version,
 };
 
-/// Bounds of the userspace dataplane.
+/// Limits and timeouts of the userspace dataplane.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserspaceConfig {
-    /// TCP connections at a time over all services; more wait. Each takes two file descriptors and 16 KiB. Default: 4096.
+    /// Maximum concurrent TCP connections across all Services; further ones wait. Each takes two file descriptors and
+    /// 16 KiB. Default: 4096.
     pub connections: usize,
-    /// UDP clients at a time per service port; the one silent for longest makes room. Default: 512.
+    /// Maximum UDP sessions per Service port; the longest idle one is evicted. Default: 512.
     pub udp_sessions: usize,
-    /// Silence after which a UDP client is forgotten. Default: 60 s.
+    /// Idle timeout of a UDP session. Default: 60 s.
     pub udp_timeout: Duration,
-    /// Time an endpoint has to accept a connection before the next one is tried. Default: 5 s.
+    /// Timeout for connecting to an endpoint before the next one is tried. Default: 5 s.
     pub connect_timeout: Duration,
 }
 
@@ -44,7 +45,7 @@ impl Default for UserspaceConfig {
 
 /// A dataplane of listeners on the loopback interface. Dropping it closes them.
 ///
-/// SCTP is left out: there is no socket type for it here.
+/// SCTP is not supported: there is no socket type for it here.
 #[derive(Debug)]
 pub struct Userspace {
     config: UserspaceConfig,
@@ -124,7 +125,7 @@ impl Userspace {
             }
             Protocol::Sctp => return Ok(()),
         };
-        let address = address.map_err(Error::io("name a listener"))?;
+        let address = address.map_err(Error::io("get the local address of a listener"))?;
         let listener =
             Listener { service: frontend.service.clone(), address, balancer, _end: end.drop_guard() };
         self.listeners.lock().insert(key, listener);
@@ -150,7 +151,7 @@ async fn bind<T, F: Future<Output = std::io::Result<T>>>(
         match open((address, key.port).into()).await {
             Ok(bound) => return Ok(bound),
             Err(error) => {
-                tracing::debug!(%address, port = key.port, %error, "port not to be had, taking another")
+                tracing::debug!(%address, port = key.port, %error, "failed to bind port, using an ephemeral one")
             }
         }
     }

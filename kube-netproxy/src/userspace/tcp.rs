@@ -44,7 +44,7 @@ pub(super) async fn serve(
             }
             // Usually too many open files: give the others time to end.
             Some((_, Err(error))) => {
-                tracing::debug!(%error, "cannot accept a connection");
+                tracing::debug!(%error, "failed to accept connection");
                 tokio::time::sleep(config.connect_timeout / 100).await;
             }
         }
@@ -80,8 +80,8 @@ async fn connect(
         let backend = balancer.lock().pick(peer.ip(), Instant::now(), attempt > 0)?;
         match timeout(config.connect_timeout, TcpStream::connect((backend.address, backend.port))).await {
             Ok(Ok(stream)) => return Some(stream),
-            Ok(Err(error)) => tracing::debug!(%backend, %error, "cannot reach an endpoint"),
-            Err(_) => tracing::debug!(%backend, "an endpoint does not answer in time"),
+            Ok(Err(error)) => tracing::debug!(%backend, %error, "failed to connect to endpoint"),
+            Err(_) => tracing::debug!(%backend, "timed out connecting to endpoint"),
         }
     }
     None

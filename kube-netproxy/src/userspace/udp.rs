@@ -50,7 +50,7 @@ pub(super) async fn serve(
         if let (Some(session), Some(packet)) = (sessions.get(&client), buffer.get(..length)) {
             *session.seen.lock() = Instant::now();
             if let Err(error) = session.socket.send(packet).await {
-                tracing::debug!(backend = %session.backend, %error, "cannot send to an endpoint");
+                tracing::debug!(backend = %session.backend, %error, "failed to send datagram to endpoint");
             }
         }
     }

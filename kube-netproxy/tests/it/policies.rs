@@ -344,7 +344,7 @@ async fn security_28_a_new_pod_waits_for_its_policies_and_keeps_them_until_it_is
 
     notes.fails.store(true, std::sync::atomic::Ordering::Relaxed);
     let late = gate.admit(pod("two", 2)).await.expect_err("the rules cannot be applied");
-    assert_eq!(late.to_string(), "network policies are not in force in time");
+    assert_eq!(late.to_string(), "timed out waiting for network policies to be applied");
     shutdown.cancel();
     task.await.expect("no panic").expect("no error");
     assert!(matches!(gate.admit(pod("three", 3)).await, Err(Error::Stopped)));

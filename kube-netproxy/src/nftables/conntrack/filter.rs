@@ -23,7 +23,7 @@ pub(in crate::nftables) fn forget(socket: &mut Socket, stale: &mut Stale) {
         request.message(header(DELETE, Family::V4, 0), |out| encode(gone, out));
         socket
             .execute(request)
-            .inspect_err(|error| tracing::debug!(%error, "the kernel finds no connections"))
+            .inspect_err(|error| tracing::debug!(%error, "filtered conntrack delete failed"))
     };
     stale.remains |= !(can && stale.gone.iter().all(|gone| delete(gone).is_ok()));
 }

@@ -1,11 +1,11 @@
-//! Forgets connections to endpoints that are gone.
+//! Conntrack cleanup: deletes the entries of removed endpoints.
 //!
-//! A UDP client that keeps its port keeps its entry in the connection table alive, so its packets would go to an endpoint that has left for
-//! as long as it sends. TCP needs no such help: its peer answers with a reset, or times out.
+//! A UDP client that reuses its source port keeps its conntrack entry alive, so its packets would go to a removed
+//! endpoint for as long as it keeps sending. TCP needs no cleanup: the peer resets the connection, or it times out.
 //!
-//! `stale` knows which entries have to go. Where the kernel can find them by itself they go with the change (`filter`), else the table is
-//! read after it (`reading`, `sweeper`): that takes some ten milliseconds, as the kernel locks each of its many places, however few are
-//! taken.
+//! `stale` determines which entries to delete. If the kernel can filter them itself, they are deleted with the change
+//! (`filter`); otherwise the table is dumped afterwards (`reading`, `sweeper`). That takes about ten milliseconds, as
+//! the kernel locks every hash bucket, however few are in use.
 
 mod filter;
 mod reading;

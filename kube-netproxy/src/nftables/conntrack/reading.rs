@@ -12,7 +12,7 @@ pub(super) fn delete_stale(socket: &mut Socket, frontends: &Frontends) {
     for family in [Family::V4, Family::V6] {
         let concerned = frontends.keys().any(|key| key.destination.family() == family);
         if concerned && let Err(error) = delete_of_family(socket, frontends, family) {
-            tracing::warn!(%error, "cannot forget connections to endpoints that are gone");
+            tracing::warn!(%error, "conntrack cleanup failed");
         }
     }
 }
@@ -31,7 +31,7 @@ fn delete_of_family(socket: &mut Socket, frontends: &Frontends, family: Family) 
         delete.message(header(DELETE, family, 0), |out| out.raw(&tuple));
         // It may have timed out meanwhile.
         if let Err(error) = socket.execute(delete) {
-            tracing::debug!(%error, "cannot delete a connection entry");
+            tracing::debug!(%error, "failed to delete conntrack entry");
         }
     }
     Ok(())
