@@ -7,40 +7,44 @@ use crate::{Error, InvalidRequest, Result};
 /// Limits and retention of the stores in this crate.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Largest sum of the keys and values in one request, in bytes. Default 1.5 MiB, as etcd.
+    /// Maximum total size of the keys and values in one request, in bytes. Default 1.5 MiB, as in etcd.
     pub max_request_bytes: usize,
-    /// Most operations in one list of a transaction. Default 128, as etcd.
+    /// Maximum number of operations in one list of a transaction. Default 128, as in etcd.
     pub max_txn_ops: usize,
-    /// Puts are refused when keys, values and kept history would take more than this with them, in bytes. Default 8 GiB.
+    /// The storage quota in bytes: a put is rejected if keys, values and retained history would exceed it. Default 8
+    /// GiB.
+    #[doc(alias = "quota-backend-bytes")]
     pub quota_bytes: u64,
-    /// What a watcher takes out of the shared history at once, in bytes of keys and values, and so the most that one
-    /// holds for a reader that is slow. Default 1 MiB.
+    /// How many bytes of keys and values a watcher takes from the shared history at once, and thus the most that it
+    /// buffers for a slow reader. Default 1 MiB.
     pub watch_batch_bytes: usize,
-    /// How often a watcher that asked for it reports progress while nothing else happens. Default 10 minutes, as etcd.
+    /// Interval of progress notifications on an idle watch that requested them. Default 10 minutes, as in etcd.
     pub progress_interval: Duration,
-    /// When history is forgotten without being asked. Default: after 5 minutes.
+    /// The auto-compaction policy. Default: retain 5 minutes of history.
     pub auto_compaction: AutoCompaction,
-    /// How often it is noted durably what is left of the leases that live longer than that, so that they do not live longer
-    /// because a store or a member was started anew. etcd's is 5 minutes if it is enabled. All members of a group must know it.
-    /// Default never.
+    /// Interval of lease checkpoints, which persist the remaining TTL of leases that outlive the interval, so that
+    /// restarting a store or member does not extend them. etcd's is 5 minutes when enabled. All members of a group must
+    /// support it. Default never.
     pub lease_checkpoints: Option<Duration>,
-    /// Whether values are compressed in memory 256 revisions after they were written, by a [`Packer`](crate::Packer). That costs a
-    /// few microseconds for a write, as many for each value when a store is opened, and about one for each read. The quota, the
-    /// disk and all answers are the same, but that a watcher whom a compaction overtakes up to its very next revision is not told
-    /// what that revision replaced, as in etcd. Default `false`.
+    /// Whether values are compressed in memory by a [`Packer`](crate::Packer), 256 revisions after they were written.
+    /// This costs a few microseconds per write, the same per value when a store is opened, and about one per read. The
+    /// quota, the data on disk and all responses are unaffected, except that a watcher overtaken by a compaction at
+    /// exactly its next revision gets no previous values for that revision, as in etcd. Default `false`.
+    #[doc(alias = "compress")]
     pub pack: bool,
-    /// Seed of the identifiers that the store chooses for leases; `None` takes one from the system. Default `None`.
+    /// Seed for the lease IDs that the store generates; `None` takes one from the system. Default `None`.
     pub seed: Option<u64>,
 }
 
-/// When history is forgotten without being asked. Until then, it is held in memory.
+/// When history is compacted automatically. Until then, it is held in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// Never: somebody calls `compact`.
+    /// Never: the caller has to call `compact`.
     Off,
-    /// When it is older than this, give or take a tenth.
+    /// Compacts history older than this, give or take 10%.
+    #[doc(alias = "periodic")]
     Age(Duration),
-    /// When it is more than so many revisions back, give or take a tenth.
+    /// Compacts history more than this many revisions old, give or take 10%.
     Revisions(u64),
 }
 
@@ -61,7 +65,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Refuses limits that nothing could pass.
+    /// Validates the configuration, rejecting limits that nothing could satisfy.
     pub fn validate(&self) -> Result<()> {
         if self.max_request_bytes == 0 || self.watch_batch_bytes == 0 {
             return Err(InvalidRequest::TooLarge { found: 1, limit: 0 }.into());

@@ -14,10 +14,10 @@ use crate::{
     StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 
-/// A store in a directory of this machine. An answered write has been synced to the disk. All keys and the kept history
-/// are held in memory as well, so reads touch no disk.
+/// A durable store in a local directory. An acknowledged write has been synced to disk. All keys and the retained
+/// history are also held in memory, so reads do no disk I/O.
 ///
-/// Its writes wait for a thread, which tokio's paused clock does not know of: simulations use
+/// Writes wait for a background thread, which tokio's paused clock does not know about: simulations should use
 /// [`MemoryStore`](crate::MemoryStore).
 ///
 /// Dropping it waits for the batch being written; after that the directory can be opened again.
@@ -25,19 +25,21 @@ use crate::{
 pub struct EmbeddedStore(Driver);
 
 impl EmbeddedStore {
-    /// Opens the store in `dir`, or makes one there; the directory is locked against other processes. Call it within a
-    /// tokio runtime. [`Error::Unavailable`] when another process, or another store in this one, has it.
+    /// Opens or creates the store in `dir`, and locks the directory against other processes. Call it within a tokio
+    /// runtime. Returns [`Error::Unavailable`] if another process, or another store in this one, holds the lock.
     pub async fn open(dir: impl AsRef<Path>, config: Config) -> Result<Self> {
         Self::in_dir(dir.as_ref(), LogEngine::open, config).await
     }
 
-    /// The same on RocksDB; the two do not read each other's directories.
+    /// Opens or creates a store in `dir` with the RocksDB engine. It and the default engine cannot read each other's
+    /// directories.
     #[cfg(feature = "rocksdb")]
     pub async fn open_rocksdb(dir: impl AsRef<Path>, config: Config) -> Result<Self> {
         Self::in_dir(dir.as_ref(), crate::engine::RocksDbEngine::open, config).await
     }
 
-    /// Fills `dir`, in which there must not be a store, from a snapshot of etcd or of our server; answers the revision.
+    /// Restores a snapshot from etcd or this crate's server into `dir`, which must not contain a store. Returns the
+    /// revision.
     #[cfg(feature = "server")]
     pub async fn restore(
         dir: impl AsRef<Path>,
@@ -47,7 +49,8 @@ impl EmbeddedStore {
         Self::fill(dir.as_ref(), LogEngine::open, snapshot.as_ref(), check).await
     }
 
-    /// The same on RocksDB.
+    /// Restores a snapshot from etcd or this crate's server into `dir` with the RocksDB engine. `dir` must not contain
+    /// a store. Returns the revision.
     #[cfg(all(feature = "server", feature = "rocksdb"))]
     pub async fn restore_rocksdb(
         dir: impl AsRef<Path>,

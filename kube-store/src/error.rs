@@ -13,14 +13,14 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The revision asked for is no longer kept, or a watcher fell behind what is kept: read the current state and go on
-    /// from its revision.
+    /// The requested revision has been compacted, or a watcher fell behind the compaction: read the current state and
+    /// resume from its revision.
     #[error("revision is compacted, history starts at {compacted}")]
     Compacted {
         /// Oldest revision that can still be read.
         compacted: Revision,
     },
-    /// The revision asked for does not exist yet.
+    /// The requested revision does not exist yet.
     #[error("revision {requested} is in the future, the current one is {current}")]
     FutureRevision {
         /// Revision of the request.
@@ -28,48 +28,49 @@ pub enum Error {
         /// Newest revision of the store.
         current: Revision,
     },
-    /// The request breaks a rule; repeating it does not help.
+    /// The request is invalid; do not retry it.
     #[error("invalid request: {0}")]
     Invalid(#[from] InvalidRequest),
     /// The lease or key that the request relies on does not exist, or exists already.
     #[error("{0}")]
     Precondition(#[from] Precondition),
-    /// Puts are refused until keys are deleted and history is compacted; reads, deletes and compaction still work.
+    /// The quota is exceeded: puts are rejected until keys are deleted and history is compacted. Reads, deletes and
+    /// compaction still work.
     #[error("no space: {used} of {quota} bytes are used")]
     NoSpace {
-        /// Bytes held by keys, values and kept history.
+        /// Bytes used by keys, values and retained history.
         used: u64,
         /// Configured limit.
         quota: u64,
     },
-    /// Another member has to be asked.
+    /// This member is not the leader: send the request to another one.
     #[error("not the leader{}", hint.as_deref().map(|h| format!(", ask {h}")).unwrap_or_default())]
     NotLeader {
         /// Address of the leader when it is known.
         hint: Option<String>,
     },
-    /// The store cannot answer now; a write may or may not have happened. Retry later, reading first.
+    /// The store is temporarily unavailable; a write may or may not have been applied. Retry later, reading first.
     #[error("store is unavailable: {reason}")]
     Unavailable {
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
-    /// A watcher did not read fast enough and was cut; start again from the last revision it saw.
+    /// A watcher read too slowly and was cancelled; restart it from the last revision it saw.
     #[error("watcher is too slow")]
     WatcherTooSlow,
-    /// The disk refused a write or a sync. It may or may not have happened; all further writes are refused until the store
-    /// is opened again, reads go on from the last durable revision.
+    /// A disk write or sync failed, and may or may not have taken effect. All further writes are rejected until the
+    /// store is reopened; reads are served from the last durable revision.
     #[error("storage failed, writes are stopped: {0}")]
     Storage(#[source] Arc<std::io::Error>),
-    /// Stored data does not make sense; nothing is served from it.
+    /// Stored data is corrupt; nothing is served from it.
     #[error("stored data is corrupt: {what}")]
     Corrupt {
-        /// What was found, for people.
+        /// A human-readable description of the corruption.
         what: String,
     },
 }
 
-/// Which rule a request breaks.
+/// Why a request is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidRequest {
@@ -101,47 +102,47 @@ pub enum InvalidRequest {
         /// Configured limit.
         limit: usize,
     },
-    /// A value came with a put that keeps the value it has.
+    /// A put has both a value and `ignore_value`.
     #[error("value is provided")]
     ValueProvided,
-    /// A lease came with a put that keeps the lease it has.
+    /// A put has both a lease and `ignore_lease`.
     #[error("lease is provided")]
     LeaseProvided,
-    /// This store keeps no records beside its keys.
-    #[error("this store keeps no records beside its keys")]
+    /// This store does not support metadata records.
+    #[error("store does not support metadata records")]
     NoRecords,
     /// A lease's time to live is zero or more than 9,000,000,000 seconds.
-    #[error("lease time to live is out of range")]
+    #[error("lease TTL is out of range")]
     LeaseTtl,
 }
 
-/// What a request relied on.
+/// The precondition of a request that failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Precondition {
-    /// A put that keeps value or lease needs the key to exist.
+    /// A put with `ignore_value` or `ignore_lease` requires the key to exist.
     #[error("key not found")]
     KeyNotFound,
     /// The lease never existed, expired or was revoked.
     #[error("requested lease {0} not found")]
     LeaseNotFound(i64),
-    /// The identifier asked for is taken.
+    /// The requested lease ID is already in use.
     #[error("lease {0} already exists")]
     LeaseExists(i64),
-    /// The group has no member of this number.
+    /// The group has no member with this ID.
     #[error("member {0:x} not found")]
     MemberNotFound(u64),
-    /// The group has a member of this number, or had one.
+    /// The group has, or once had, a member with this ID.
     #[error("member {0:x} already exists")]
     MemberExists(u64),
-    /// Only a learner gets a vote.
-    #[error("member {0:x} is no learner")]
+    /// Only a learner can be promoted.
+    #[error("member {0:x} is not a learner")]
     NotLearner(u64),
-    /// Only a learner that caught up with the leader gets a vote: wait until it has.
+    /// Only a learner that has caught up with the leader can be promoted: wait until it has.
     #[error("the learner is not in sync with the leader")]
     LearnerBehind,
-    /// The change would leave nobody with a vote.
-    #[error("the group would have no voter")]
+    /// The change would leave the group without voting members.
+    #[error("membership change would remove the last voter")]
     LastVoter,
 }
 

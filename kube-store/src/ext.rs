@@ -12,16 +12,16 @@ use crate::{
     TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 
-/// Outcome of a write that expects something of the key.
+/// The outcome of a compare-and-swap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Swap {
     /// Written at this revision.
     Done(Revision),
-    /// The key was not as expected; this is what it is, read in the same transaction.
+    /// The comparison failed; this is the key's current state, read in the same transaction.
     Conflict(Option<KeyValue>),
 }
 
-/// What most callers want to do with a [`Store`], in one call.
+/// Convenience methods for common operations on a [`Store`].
 #[async_trait]
 pub trait StoreExt: Store {
     /// Reads one key.
@@ -62,7 +62,7 @@ pub trait StoreExt: Store {
         Ok(self.put_with(put).await?.revision)
     }
 
-    /// Writes one key, with all that a put can ask for.
+    /// Writes one key, with all the options of a [`PutRequest`].
     async fn put_with(&self, put: PutRequest) -> Result<PutResponse> {
         match single(self.txn(TxnRequest::of([Op::Put(put)])).await?)? {
             OpResult::Put(response) => Ok(response),
@@ -70,7 +70,8 @@ pub trait StoreExt: Store {
         }
     }
 
-    /// Writes a key only if it was last changed at `expected` (0: it does not exist).
+    /// Compare-and-swap: writes a key only if its mod revision is `expected` (0: it does not exist).
+    #[doc(alias("compare_and_swap", "cas"))]
     async fn put_if(&self, put: PutRequest, expected: Revision) -> Result<Swap> {
         let key = put.key.clone();
         swap(self, key, expected, put.into()).await
@@ -86,13 +87,13 @@ pub trait StoreExt: Store {
         self.put_if(put, 0).await
     }
 
-    /// Deletes one key; says how many were deleted.
+    /// Deletes one key; the response has the number of keys deleted.
     async fn delete(&self, key: impl Into<Bytes> + Send) -> Result<DeleteResponse> {
         let delete = DeleteRequest::key(key);
         self.delete_with(delete).await
     }
 
-    /// Deletes keys, with all that a delete can ask for.
+    /// Deletes keys, with all the options of a [`DeleteRequest`].
     async fn delete_with(&self, delete: DeleteRequest) -> Result<DeleteResponse> {
         match single(self.txn(TxnRequest::of([Op::Delete(delete)])).await?)? {
             OpResult::Delete(response) => Ok(response),
@@ -100,7 +101,7 @@ pub trait StoreExt: Store {
         }
     }
 
-    /// Deletes a key only if it was last changed at `expected`.
+    /// Deletes a key only if its mod revision is `expected`.
     async fn delete_if(&self, key: impl Into<Bytes> + Send, expected: Revision) -> Result<Swap> {
         let key = key.into();
         swap(self, key.clone(), expected, DeleteRequest::key(key).into()).await
@@ -132,7 +133,7 @@ fn single(mut response: TxnResponse) -> Result<OpResult> {
 }
 
 fn mismatch() -> Error {
-    Error::corrupt("the store answered another operation than was asked")
+    Error::corrupt("store response does not match the requested operation")
 }
 
 #[async_trait]

@@ -10,7 +10,7 @@ pub type Revision = i64;
 pub struct KeyValue {
     /// The key, never empty.
     pub key: Bytes,
-    /// The value; empty in answers that were asked for keys only, and for deleted keys.
+    /// The value; empty in keys-only responses and for deleted keys.
     pub value: Bytes,
     /// Revision of the put that created the key.
     pub create_revision: Revision,
@@ -18,7 +18,7 @@ pub struct KeyValue {
     pub mod_revision: Revision,
     /// Puts since the key was created, from 1; 0 in delete events.
     pub version: i64,
-    /// Lease the key is bound to, 0 for none.
+    /// ID of the lease that the key is attached to, 0 for none.
     pub lease: i64,
 }
 
@@ -29,7 +29,7 @@ impl KeyValue {
     }
 }
 
-/// A set of keys. Keys are ordered as byte strings.
+/// A range of keys. Keys are ordered as byte strings.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum KeyRange {
     /// Exactly this key.
@@ -45,7 +45,7 @@ pub enum KeyRange {
 }
 
 impl KeyRange {
-    /// Whether the set holds `key`.
+    /// Whether the range contains `key`.
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
             Self::Key(k) => k == key,
@@ -56,7 +56,7 @@ impl KeyRange {
         }
     }
 
-    /// Smallest key the set can hold.
+    /// The inclusive start of the range.
     pub fn start(&self) -> Bytes {
         match self {
             Self::Key(k) | Self::Prefix(k) | Self::Range(k, _) | Self::From(k) => k.clone(),
@@ -64,7 +64,8 @@ impl KeyRange {
         }
     }
 
-    /// First key after the set, `None` when it is open.
+    /// The exclusive end of the range; `None` if it is unbounded.
+    #[doc(alias = "range_end")]
     pub fn end(&self) -> Option<Bytes> {
         match self {
             Self::Key(k) => Some([k.as_ref(), &[0]].concat().into()),

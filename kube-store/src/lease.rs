@@ -4,41 +4,41 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-/// An operation on leases. Lifetimes are whole seconds on the wire of etcd; other fractions are kept here.
+/// A lease operation. TTLs are whole seconds in etcd's API; fractions of a second are preserved here.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeaseRequest {
-    /// Makes a lease.
+    /// Grants a lease.
     Grant {
-        /// Its identifier, 0 to let the store choose.
+        /// The lease ID, 0 to let the store choose.
         id: i64,
         /// Time to live, from now and from each keep-alive.
         ttl: Duration,
     },
-    /// Ends a lease and deletes its keys, in one revision.
+    /// Revokes a lease and deletes its keys, in one revision.
     Revoke {
-        /// Its identifier.
+        /// The lease ID.
         id: i64,
     },
-    /// Starts its time to live again.
+    /// Renews a lease, restarting its TTL.
     KeepAlive {
-        /// Its identifier.
+        /// The lease ID.
         id: i64,
     },
-    /// Asks for the remaining time.
+    /// Gets a lease's remaining TTL.
     TimeToLive {
-        /// Its identifier.
+        /// The lease ID.
         id: i64,
     },
-    /// Asks for all leases.
+    /// Lists all leases.
     List,
 }
 
-/// Answer to a [`LeaseRequest`], of the same name.
+/// The response to the corresponding [`LeaseRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeaseResponse {
-    /// The lease exists, durably.
+    /// The lease was granted and is durable.
     Granted {
-        /// Its identifier.
+        /// The lease ID.
         id: i64,
         /// Its time to live.
         ttl: Duration,
@@ -48,24 +48,24 @@ pub enum LeaseResponse {
         /// The store's revision after it.
         revision: i64,
     },
-    /// The lease lives on.
+    /// The lease was renewed.
     KeptAlive {
-        /// Its identifier.
+        /// The lease ID.
         id: i64,
         /// Its time to live, from now.
         ttl: Duration,
     },
-    /// How long the lease will live.
+    /// The lease's TTL and keys.
     TimeToLive {
-        /// Its identifier.
+        /// The lease ID.
         id: i64,
-        /// Time to live it was granted.
+        /// The granted TTL.
         granted: Duration,
-        /// What is left of it.
+        /// The remaining TTL.
         remaining: Duration,
-        /// Keys bound to it, in order.
+        /// The attached keys, in order.
         keys: Vec<Bytes>,
     },
-    /// Identifiers of all leases, those that end sooner first.
+    /// The IDs of all leases, soonest expiry first.
     Leases(Vec<i64>),
 }

@@ -1,6 +1,7 @@
 //! A versioned, watchable key-value store with etcd v3 semantics.
 //!
-//! It knows bytes and revisions and nothing of Kubernetes: objects, their encoding and their rules are the API server's.
+//! It deals in bytes and revisions and knows nothing of Kubernetes: objects, their encoding and their rules belong to
+//! the API server.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -21,30 +22,32 @@
 //! ```
 //!
 //! # What to use
-//! | for | take | feature |
+//! | for | use | feature |
 //! |---|---|---|
-//! | tests, and what may go with the process | [`MemoryStore`] | |
-//! | a database in a program, on one machine | [`EmbeddedStore`], in a directory | |
-//! | a database that outlives machines | `raft::RaftStore`, on three or five of them | `raft` |
-//! | an etcd that is there already | `EtcdStore` | `etcd` |
-//! | clients of etcd: `etcdctl`, a kube-apiserver | `EtcdServer`, in front of any of these | `server` |
-//! | a store that others use, too | [`RootedStore`], a part of it | |
-//! | another way to put bytes on disks | an [`engine::Engine`] of your own, below `EmbeddedStore` or `RaftStore` | |
-//! | another store altogether | an implementation of [`Store`], held against `testing::conformance` | `testing` |
+//! | tests, and data that need not survive the process | [`MemoryStore`] | |
+//! | an embedded database on one machine | [`EmbeddedStore`], in a directory | |
+//! | a database that survives machine failures | `raft::RaftStore`, on three or five machines | `raft` |
+//! | an existing etcd cluster | `EtcdStore` | `etcd` |
+//! | etcd clients: `etcdctl`, kube-apiserver | `EtcdServer`, in front of any of these | `server` |
+//! | a store shared with other users | [`RootedStore`], under a key prefix | |
+//! | a custom storage engine | an [`engine::Engine`] of your own, below `EmbeddedStore` or `RaftStore` | |
+//! | another store altogether | an implementation of [`Store`], tested with `testing::conformance` | `testing` |
 //!
-//! Write your program against `Arc<dyn Store>`, and it is the same with each of them: begin with the first, and change one line when
-//! it has to last. Everything is held in memory too, so a store is for what fits there; answers cost no disk, and writes one sync
-//! for all that wait together. With [`Config::pack`] values that resemble each other take a fraction of their size there.
+//! Write your program against `Arc<dyn Store>` and it works with all of them: start in memory, and change one line when
+//! you need durability. All data is also held in memory, so it has to fit there; reads do no disk I/O, and concurrent
+//! writes share one sync (group commit). With [`Config::pack`], similar values are compressed in memory to a fraction
+//! of their size.
 //!
 //! # Map
-//! - [`Store`] is the seam; [`StoreExt`] adds conveniences to every implementation. Requests and answers are plain values:
-//!   [`RangeRequest`], [`TxnRequest`], [`WatchRequest`], [`LeaseRequest`].
-//! - [`MemoryStore`] keeps nothing; [`EmbeddedStore`] keeps everything in a directory, or in any [`engine`].
-//! - [`Config`] has the limits, [`Error`] what can go wrong by what to do about it.
-//! - `EtcdStore` (feature `etcd`) keeps everything in an etcd cluster; `EtcdConfig` says where that is, and has the certificates.
+//! - [`Store`] is the central trait; [`StoreExt`] adds conveniences to every implementation. Requests and responses are
+//!   plain values: [`RangeRequest`], [`TxnRequest`], [`WatchRequest`], [`LeaseRequest`].
+//! - [`MemoryStore`] persists nothing; [`EmbeddedStore`] persists everything in a directory, or in any [`engine`].
+//! - [`Config`] has the limits; [`Error`] groups failures by what the caller can do.
+//! - `EtcdStore` (feature `etcd`) stores everything in an etcd cluster; `EtcdConfig` has its endpoints and
+//!   certificates.
 //! - `EtcdServer` (feature `server`) serves the etcd v3 API on any store, over gRPC and as JSON, for `etcdctl` and a stock kube-apiserver.
 //! - `raft` (feature `raft`) replicates the store over several members.
-//! - `testing` (feature `testing`) is the conformance suite that every implementation of the seam passes.
+//! - `testing` (feature `testing`) is the conformance suite that every implementation of [`Store`] must pass.
 //! - `mvcc` (private) is the pure, synchronous core that all our stores share; `driver` runs it.
 
 mod config;
@@ -95,3 +98,7 @@ pub use txn::{
     TxnRequest, TxnResponse,
 };
 pub use watch::{Event, EventFilter, EventKind, WatchProgress, WatchRequest, WatchResponse, WatchStream};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

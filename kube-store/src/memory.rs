@@ -9,14 +9,14 @@ use crate::{
     TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 
-/// A store in memory: for tests, simulations and whatever may be forgotten. Everything is done within the call, so with a
-/// single-threaded runtime it is deterministic.
+/// An in-memory store for tests, simulations and ephemeral data. All work happens within the call, so it is
+/// deterministic on a single-threaded runtime.
 #[derive(Debug)]
 pub struct MemoryStore(Driver);
 
 impl MemoryStore {
-    /// An empty store with the default limits. Call it within a tokio runtime; without one, leases do not end and history
-    /// is not compacted by itself.
+    /// Creates an empty store with the default limits. Call it within a tokio runtime; without one, leases do not
+    /// expire and there is no auto-compaction.
     pub fn new() -> Self {
         Self(Driver::start(State::new(false), Config::default()))
     }

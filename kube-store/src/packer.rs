@@ -16,8 +16,9 @@ const OFFERED: usize = 64;
 /// to try costs little beside the rest.
 const RENEWED: usize = 16;
 
-/// Compresses values in memory by what they have in common with earlier ones, as [`Config::pack`](crate::Config::pack) does: for
-/// caches in front of a store. It holds on to 64 values of 32 KiB at most.
+/// Compresses values in memory using similar earlier values as LZ4 dictionaries, as
+/// [`Config::pack`](crate::Config::pack) does; meant for caches in front of a store. It retains at most 64 values of up
+/// to 32 KiB.
 ///
 /// ```
 /// let (mut packer, text) = (kube_store::Packer::default(), "and so on ".repeat(100));
@@ -25,13 +26,14 @@ const RENEWED: usize = 16;
 /// assert!(packer.pack(&"/notes/1".into(), &first).is_none());
 /// assert_eq!(packer.pack(&"/notes/2".into(), &second).unwrap().unpack(), second);
 /// ```
+#[doc(alias = "Compressor")]
 #[derive(Debug, Default)]
 pub struct Packer {
     /// Each with the bytes that were packed by it since a newer one was tried.
     offered: VecDeque<(Arc<Model>, usize)>,
 }
 
-/// A value in a third of its bytes or less.
+/// A value compressed to a third of its size or less.
 #[derive(Debug, Clone)]
 pub struct Packed {
     pub(crate) bytes: Bytes,
@@ -47,7 +49,9 @@ pub(crate) struct Model {
 }
 
 impl Packer {
-    /// `None` for a value under 256 bytes or over 32 KiB, and for one that later ones are to be told by: if it is like none before it, and now and then.
+    /// Compresses a value. Returns `None` for a value under 256 bytes or over 32 KiB, and for one that becomes a
+    /// dictionary for later values, which happens if no earlier value is similar, and occasionally otherwise.
+    #[doc(alias = "compress")]
     pub fn pack(&mut self, key: &Bytes, value: &Bytes) -> Option<Packed> {
         if !SIZES.contains(&value.len()) {
             return None;
@@ -74,7 +78,8 @@ impl Packer {
 }
 
 impl Packed {
-    /// The value as it was.
+    /// Decompresses the value.
+    #[doc(alias = "decompress")]
     pub fn unpack(&self) -> Bytes {
         self.model.unpack(&self.bytes, self.length)
     }

@@ -4,18 +4,18 @@ use bytes::Bytes;
 
 use crate::{KeyRange, KeyValue, Revision};
 
-/// Asks for the keys of a set, in key order unless a sort is given.
+/// A request to read a range of keys, in key order unless a sort is given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeRequest {
     /// Which keys.
     pub range: KeyRange,
-    /// As they were at this revision; `None` or a number below 1 for the current one.
+    /// The revision to read at; `None` or a number below 1 for the current one.
     pub revision: Option<Revision>,
-    /// At most so many keys, 0 for all.
+    /// Maximum number of keys, 0 for no limit.
     pub limit: usize,
-    /// Order of the answer, before `limit` applies.
+    /// The sort order, applied before `limit`.
     pub sort: Option<Sort>,
-    /// What of each key to answer.
+    /// What to return for each key.
     pub content: RangeContent,
     /// Leave out keys changed before this revision, 0 for none.
     pub min_mod_revision: Revision,
@@ -27,7 +27,7 @@ pub struct RangeRequest {
     pub max_create_revision: Revision,
 }
 
-/// What a range answers for each key.
+/// What a range request returns for each key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RangeContent {
     /// Keys with values.
@@ -39,7 +39,7 @@ pub enum RangeContent {
     CountOnly,
 }
 
-/// Order of a range's answer.
+/// The sort order of a range response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sort {
     /// What to compare.
@@ -53,7 +53,7 @@ pub struct Sort {
 pub enum SortTarget {
     /// The key.
     Key,
-    /// Puts since creation.
+    /// The version: the number of puts since creation.
     Version,
     /// Revision of creation.
     CreateRevision,
@@ -153,17 +153,17 @@ impl RangeRequest {
     }
 }
 
-/// Answer to a [`RangeRequest`].
+/// The response to a [`RangeRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RangeResponse {
-    /// The store's revision when it answered (not the one asked for); within a transaction, that of the transaction once
-    /// something is changed.
+    /// The store's revision at the time of the response (not the requested one); within a transaction, the
+    /// transaction's revision once it has changed something.
     pub revision: Revision,
     /// The keys.
     pub kvs: Vec<KeyValue>,
-    /// Whether `limit` cut the answer.
+    /// Whether `limit` truncated the response.
     pub more: bool,
-    /// Keys in the set at the revision asked for, whatever limit and filters say.
+    /// Number of keys in the range at the requested revision, regardless of limit and filters.
     pub count: u64,
 }
 

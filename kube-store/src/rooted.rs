@@ -11,8 +11,9 @@ use crate::{
     Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchResponse, WatchStream,
 };
 
-/// The keys of a store that begin with the same bytes, as a store of its own, which knows nothing of these bytes: so several users share one
-/// store, as clusters do an etcd. Revisions, leases, compaction and limits are common to all.
+/// A view of the keys under a prefix as a store of its own, with the prefix hidden. It lets several users share one
+/// store, as Kubernetes clusters share an etcd. Revisions, leases, compaction and limits are shared by all.
+#[doc(alias("namespace", "prefix"))]
 #[derive(Debug, Clone)]
 pub struct RootedStore {
     inner: Arc<dyn Store>,
@@ -20,7 +21,7 @@ pub struct RootedStore {
 }
 
 impl RootedStore {
-    /// The part of `inner` below `root`.
+    /// Creates a view of the keys of `inner` under the prefix `root`.
     pub fn new(inner: Arc<dyn Store>, root: impl Into<Bytes>) -> Self {
         Self { inner, root: root.into() }
     }

@@ -13,41 +13,41 @@ use crate::{
 
 /// A versioned, watchable key-value store.
 ///
-/// - **One order.** Every transaction that changes something gets the next revision; there are no gaps. Operations are
-///   linearizable: what one call has answered, every later call sees.
-/// - **Durable.** An answered write survives a crash, if the store keeps anything at all. Nothing is readable or reported
-///   to a watcher before it is durable.
+/// - **Total order.** Every transaction that changes something gets the next revision; there are no gaps. Operations
+///   are linearizable: every call sees the effects of all calls that completed before it.
+/// - **Durability.** An acknowledged write survives a crash, if the store is persistent at all. Nothing is readable or
+///   reported to a watcher before it is durable.
 /// - **Watches** report each matching change exactly once, in order of revisions, all events of a revision together.
-/// - **Cancelling** a call that writes (dropping its future) leaves open whether the write happens; a call that reads has
-///   no effect.
+/// - **Cancellation.** If the future of a write is dropped, the write may or may not be applied; a read has no effect.
 #[async_trait]
 pub trait Store: Send + Sync + Debug + 'static {
     /// Reads keys, now or at an earlier revision that is not compacted.
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse>;
 
-    /// Does a transaction.
+    /// Executes a transaction.
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse>;
 
-    /// Starts a watch; it is established when this returns, and misses nothing from then on (or from its start revision).
-    /// [`Error::Compacted`] when the start revision is no longer kept.
+    /// Starts a watch; it is established when this returns, and misses nothing from then on (or from its start
+    /// revision). Returns [`Error::Compacted`] if the start revision has been compacted.
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream>;
 
-    /// Forgets what was changed again before or at `revision`: reads and watches from before it get
-    /// [`Error::Compacted`]. A revision that is compacted already gives the same error.
+    /// Compacts history, discarding the versions superseded at or before `revision`: reads and watches from earlier
+    /// revisions get [`Error::Compacted`]. Compacting an already compacted revision returns the same error.
     async fn compact(&self, revision: Revision) -> Result<()>;
 
-    /// Works on leases.
+    /// Executes a lease operation.
     async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse>;
 
-    /// Writes, or with `None` deletes, records beside the keys, together and durably; answers all records after it. Records
-    /// have no revisions, and neither ranges nor watches see them: they are for what a server on the store keeps for itself.
-    /// A store that keeps none refuses to write any and answers none.
+    /// Writes metadata records, or deletes them with `None`, atomically and durably; returns all records afterwards.
+    /// Records are outside the keyspace: they have no revisions, ranges and watches do not see them, and they hold the
+    /// internal state of a server on top of the store. A store without record support rejects writes and returns none.
     async fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>> {
         if changes.is_empty() { Ok(BTreeMap::new()) } else { Err(InvalidRequest::NoRecords.into()) }
     }
 
-    /// The same, if `expected` is the value of the record of that name (`None`: there is none); answers whether it was. Writers
-    /// that do not know of each other use it, as servers of the members of one group.
+    /// Compare-and-swap on metadata records: applies the changes only if the named record has the value `expected`
+    /// (`None`: it does not exist), and returns whether it did. Meant for uncoordinated writers, such as the servers of
+    /// one group's members.
     async fn swap_records(
         &self,
         expected: (Bytes, Option<Bytes>),
@@ -57,34 +57,34 @@ pub trait Store: Send + Sync + Debug + 'static {
         Err(InvalidRequest::NoRecords.into())
     }
 
-    /// Rises when records change, whoever changed them: who keeps a copy looks at it to learn that it is old.
+    /// A counter that increases whenever records change, whoever changed them; a cache uses it to detect staleness.
     fn records_version(&self) -> u64 {
         0
     }
 
-    /// Which change of its transaction last wrote a key, counted from 0, for the keys at `revision` where it was not the
-    /// first. `None` from a store that does not know. Only a server of the etcd API has a use for it: that number is a part of
-    /// what etcd hashes and writes into snapshots.
+    /// The non-zero sub-revisions of the keys at `revision`: the zero-based index, within its transaction, of the
+    /// change that last wrote each key. `None` if the store does not know them. Only an etcd API server needs this:
+    /// etcd includes sub-revisions in hashes and snapshots.
+    #[doc(alias = "sub_revisions")]
     async fn places(&self, _revision: Revision) -> Result<Option<BTreeMap<Bytes, u32>>> {
         Ok(None)
     }
 
-    /// Gives back space on disk that is not needed any more; everything else goes on meanwhile. Does nothing where there is none to
-    /// give back.
+    /// Reclaims unused disk space without blocking other operations. Does nothing if there is none to reclaim.
     async fn defragment(&self) -> Result<()> {
         Ok(())
     }
 
-    /// The store's revision. One that has to ask somebody for more than that overrides it.
+    /// The store's current revision. A store whose full status needs a remote call overrides this.
     async fn head(&self) -> Result<Revision> {
         Ok(self.status().await?.revision)
     }
 
-    /// Tells how the store is.
+    /// Returns the store's status.
     async fn status(&self) -> Result<StoreStatus>;
 }
 
-/// How a store is.
+/// A store's revision, sizes and health.
 #[derive(Debug, Clone, Default)]
 pub struct StoreStatus {
     /// Newest revision.
@@ -93,7 +93,7 @@ pub struct StoreStatus {
     pub compacted: Revision,
     /// Number of keys.
     pub keys: u64,
-    /// Bytes of keys and values including kept history, with the memory their bookkeeping takes.
+    /// Bytes of keys and values, including retained history and bookkeeping overhead in memory.
     pub bytes: u64,
     /// Bytes on disk, 0 for a store without one.
     pub bytes_on_disk: u64,

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use crate::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 
-/// If all of `compares` hold, does `success`, else `failure`: atomically, in one revision however many operations change
-/// something. A key may be changed only once.
+/// A transaction: if all `compares` hold, it executes `success`, otherwise `failure`, atomically and in one revision
+/// however many operations write. A key may be modified only once.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TxnRequest {
     /// Conditions on the state before the transaction; none means success.
@@ -25,7 +25,7 @@ pub enum Op {
     Put(PutRequest),
     /// Delete keys.
     Delete(DeleteRequest),
-    /// A transaction inside; its conditions too look at the state before the whole transaction.
+    /// A nested transaction; its comparisons also see the state before the outermost transaction.
     Txn(Box<TxnRequest>),
 }
 
@@ -36,9 +36,9 @@ pub struct PutRequest {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// Lease to bind the key to, 0 for none. A put without one unbinds the key.
+    /// The lease to attach the key to, 0 for none. A put without a lease detaches the key.
     pub lease: i64,
-    /// Answer the key as it was before.
+    /// Return the previous key-value pair.
     pub prev_kv: bool,
     /// Keep the value that the key has; it must exist.
     pub ignore_value: bool,
@@ -47,16 +47,17 @@ pub struct PutRequest {
 }
 
 /// Deletes keys; deleting what does not exist is fine and makes no revision.
+#[doc(alias = "DeleteRangeRequest")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteRequest {
     /// Which keys.
     pub range: KeyRange,
-    /// Answer the keys as they were before.
+    /// Return the deleted key-value pairs.
     pub prev_kv: bool,
 }
 
-/// A condition on every key of a set. On a set without keys it looks at a key of version, revisions and lease 0; a
-/// condition on the value then does not hold.
+/// A comparison that must hold for every key in a range. An empty range is compared as a key whose version, revisions
+/// and lease are 0; a value comparison then fails.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Compare {
     /// Which keys.
@@ -72,7 +73,7 @@ pub struct Compare {
 pub enum CompareTarget {
     /// The value.
     Value(Bytes),
-    /// Puts since creation.
+    /// The version: the number of puts since creation.
     Version(i64),
     /// Revision of creation.
     CreateRevision(Revision),
@@ -82,12 +83,12 @@ pub enum CompareTarget {
     Lease(i64),
 }
 
-/// How what is stored relates to what is given.
+/// The operator of a comparison, with the stored value on the left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CompareOp {
-    /// The same.
+    /// The stored value equals the given one.
     Equal,
-    /// Not the same.
+    /// The stored value differs from the given one.
     NotEqual,
     /// Stored is greater.
     Greater,
@@ -95,27 +96,27 @@ pub enum CompareOp {
     Less,
 }
 
-/// Answer to a [`TxnRequest`].
+/// The response to a [`TxnRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TxnResponse {
     /// Revision of the transaction, or the current one when it changed nothing.
     pub revision: Revision,
     /// Whether the conditions held.
     pub succeeded: bool,
-    /// One result per operation of the list that was done.
+    /// One result per operation of the executed branch.
     pub results: Vec<OpResult>,
 }
 
 /// Result of one [`Op`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OpResult {
-    /// Of a range.
+    /// The result of a range.
     Range(RangeResponse),
-    /// Of a put.
+    /// The result of a put.
     Put(PutResponse),
-    /// Of a delete.
+    /// The result of a delete.
     Delete(DeleteResponse),
-    /// Of a transaction inside.
+    /// The result of a nested transaction.
     Txn(TxnResponse),
 }
 
@@ -140,7 +141,7 @@ pub struct DeleteResponse {
 }
 
 impl TxnRequest {
-    /// The operations without conditions.
+    /// Creates an unconditional transaction of `ops`.
     pub fn of(ops: impl IntoIterator<Item = Op>) -> Self {
         Self { success: ops.into_iter().collect(), ..Self::default() }
     }
@@ -159,7 +160,7 @@ impl TxnRequest {
         self
     }
 
-    /// Adds an operation for when they do not.
+    /// Adds an operation for when a condition fails.
     #[must_use]
     pub fn or_else(mut self, op: impl Into<Op>) -> Self {
         self.failure.push(op.into());
@@ -177,19 +178,19 @@ impl TxnRequest {
 }
 
 impl PutRequest {
-    /// `key` becomes `value`.
+    /// Creates a put of `value` at `key`.
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         Self { key: key.into(), value: value.into(), ..Self::default() }
     }
 
-    /// Binds the key to a lease.
+    /// Attaches the key to a lease.
     #[must_use]
     pub fn with_lease(mut self, lease: i64) -> Self {
         self.lease = lease;
         self
     }
 
-    /// Asks for the key as it was.
+    /// Requests the previous key-value pair (`prev_kv`).
     #[must_use]
     pub fn with_prev(mut self) -> Self {
         self.prev_kv = true;
@@ -213,7 +214,7 @@ impl DeleteRequest {
         Self::new(KeyRange::Prefix(prefix.into()))
     }
 
-    /// Asks for the keys as they were.
+    /// Requests the deleted key-value pairs (`prev_kv`).
     #[must_use]
     pub fn with_prev(mut self) -> Self {
         self.prev_kv = true;

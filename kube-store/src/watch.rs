@@ -10,33 +10,34 @@ use futures::Stream;
 
 use crate::{KeyRange, KeyValue, Result, Revision};
 
-/// Asks for all changes of a set of keys, from a revision on.
+/// A request to watch a range of keys, starting at a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchRequest {
     /// Which keys.
     pub range: KeyRange,
-    /// First revision to report, which may lie ahead, and then there is no report of progress before it is near; `None` or a
-    /// number below 1 for whatever comes after the call.
+    /// The first revision to report; `None` or a number below 1 for changes after the call. It may be a future
+    /// revision, in which case there are no progress notifications until the store approaches it.
     pub start_revision: Option<Revision>,
     /// Report each key as it was before the change.
     pub prev_kv: bool,
     /// Which kinds of events to report.
     pub filter: EventFilter,
-    /// Report progress by empty responses now and then when nothing happens (see the store's configuration).
+    /// Send periodic progress notifications (empty responses) while the watch is idle; the store's configuration sets
+    /// the interval.
     pub progress_notify: bool,
 }
 
 /// Which kinds of events a watcher wants.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum EventFilter {
-    /// Both.
+    /// Puts and deletes.
     #[default]
     All,
     /// No deletes.
     PutsOnly,
     /// No puts.
     DeletesOnly,
-    /// Neither: only reports of progress.
+    /// No events, only progress notifications.
     Nothing,
 }
 
@@ -68,21 +69,21 @@ impl WatchRequest {
         Self::new(KeyRange::Prefix(prefix.into()))
     }
 
-    /// From this revision on, it included.
+    /// Starts the watch at this revision, inclusive.
     #[must_use]
     pub fn from_revision(mut self, revision: Revision) -> Self {
         self.start_revision = Some(revision);
         self
     }
 
-    /// With the keys as they were before.
+    /// Requests the previous key-value pair with each event (`prev_kv`).
     #[must_use]
     pub fn with_prev(mut self) -> Self {
         self.prev_kv = true;
         self
     }
 
-    /// With progress reports.
+    /// Requests periodic progress notifications.
     #[must_use]
     pub fn with_progress(mut self) -> Self {
         self.progress_notify = true;
@@ -90,7 +91,7 @@ impl WatchRequest {
     }
 }
 
-/// What happened to the watched keys.
+/// The events of one revision, or a progress notification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WatchResponse {
     /// Revision of the events; everything up to it has been reported when the events are read.
@@ -142,7 +143,7 @@ impl WatchStream {
         self.revision
     }
 
-    /// A handle to ask for progress reports, to keep while the stream itself is read elsewhere.
+    /// A handle for requesting progress notifications while the stream is read elsewhere.
     pub fn progress(&self) -> WatchProgress {
         self.progress.clone()
     }
@@ -162,18 +163,18 @@ impl fmt::Debug for WatchStream {
     }
 }
 
-/// Asks a watcher to report, by an empty response, the store's revision of the moment once it has delivered everything up
-/// to it. Several requests may be answered by one report.
+/// Requests a progress notification: an empty response with the store's current revision, sent once the watcher has
+/// delivered everything up to it. Several requests may be answered by one notification.
 #[derive(Clone)]
 pub struct WatchProgress(Arc<dyn Fn() + Send + Sync>);
 
 impl WatchProgress {
-    /// Wraps an implementation's way to ask.
+    /// Wraps an implementation's progress request callback.
     pub fn new(request: impl Fn() + Send + Sync + 'static) -> Self {
         Self(Arc::new(request))
     }
 
-    /// Asks for a report. Does nothing when the stream is gone.
+    /// Requests a progress notification. Does nothing if the stream has been dropped.
     pub fn request(&self) {
         (self.0)();
     }

@@ -126,9 +126,9 @@ impl Journal {
         let outcome = writer.engine.shrink().map_err(Error::storage);
         if let Err(error) = &outcome {
             if writer.engine.can_go_on() {
-                tracing::warn!(%error, "giving back space failed");
+                tracing::warn!(%error, "defragmentation failed");
             } else {
-                tracing::error!(%error, "giving back space failed, no more writes are accepted");
+                tracing::error!(%error, "defragmentation failed, rejecting all further writes");
                 shared.state.write().fail(error.clone());
             }
         }
@@ -185,7 +185,7 @@ impl Journal {
             match &outcome {
                 Ok(()) => {
                     if std::mem::take(&mut writer.stalled) {
-                        tracing::info!("writes are accepted again");
+                        tracing::info!("commit succeeded, accepting writes again");
                         state.heal();
                     }
                     shared.publish(&mut state, revision)
@@ -220,7 +220,7 @@ impl Journal {
             && writer.engine.can_go_on()
         {
             if !std::mem::replace(&mut writer.stalled, true) {
-                tracing::error!(%error, "a commit failed, no writes are accepted until it succeeds");
+                tracing::error!(%error, "commit failed, rejecting writes until it succeeds");
             }
             return outcome;
         }
@@ -228,7 +228,7 @@ impl Journal {
         self.pace.note(start.elapsed());
         if let Err(error) = &outcome {
             writer.stalled = false;
-            tracing::error!(%error, "a commit failed, no more writes are accepted");
+            tracing::error!(%error, "commit failed, rejecting all further writes");
         }
         writer.commits += 1;
         if writer.commits.is_multiple_of(256) {

@@ -115,7 +115,7 @@ impl Drop for Driver {
         if let (Some(journal), Some(committer)) = (&self.shared.journal, self.committer.take()) {
             journal.stop();
             if committer.join().is_err() {
-                tracing::error!("the committing thread panicked");
+                tracing::error!("commit thread panicked");
             }
         }
         self.shared.hub.lock().close();

@@ -121,7 +121,7 @@ impl Upkeep {
                     Ok(())
                 });
                 if let Err(error) = noted.await {
-                    tracing::warn!(%error, "what is left of leases was not noted");
+                    tracing::warn!(%error, "lease checkpoint failed");
                 }
             }
             let any = shared.state.read().lease_count() > 0;
@@ -164,7 +164,7 @@ async fn compact(shared: &Shared, revision: Revision) {
     match shared.compact(revision).await {
         Ok(()) => tracing::debug!(revision, "compacted history"),
         // Somebody compacted further meanwhile, which is as good; a failed store says so to everyone who writes.
-        Err(error) => tracing::debug!(revision, %error, "history was not compacted"),
+        Err(error) => tracing::debug!(revision, %error, "auto-compaction failed"),
     }
 }
 
@@ -185,7 +185,7 @@ async fn expire(shared: &Shared, now: Instant) -> Option<Instant> {
             _ => Ok(()),
         };
         if let Err(error) = shared.write(revoke).await {
-            tracing::warn!(lease = id, %error, "an expired lease could not be ended");
+            tracing::warn!(lease = id, %error, "failed to revoke expired lease");
             return None;
         }
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::log::MAGIC;
 
-/// What keeps its data in a directory.
+/// The on-disk format of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Format {
@@ -16,7 +16,7 @@ pub enum Format {
     NewerLog,
     /// RocksDB.
     RocksDb,
-    /// etcd: its data directory, or what `etcdctl snapshot restore` has made.
+    /// etcd: its data directory, or the output of `etcdctl snapshot restore`.
     Etcd,
     /// SQLite, as k3s and kine use it.
     Sqlite,
@@ -34,7 +34,7 @@ const SIGNS: [(&str, Format); 7] = [
 ];
 
 impl Format {
-    /// The formats of which `dir` holds data; none if it is empty or missing. Blocks.
+    /// Detects the formats of the data in `dir`; none if it is empty or missing. Blocks.
     ///
     /// # Errors
     /// If it cannot be read.
@@ -52,10 +52,10 @@ impl Format {
         Ok(found)
     }
 
-    /// Refuses a directory with data of another format: opened beside that, a store would look empty. Blocks.
+    /// Rejects a directory that holds data of another format, since a store opened there would look empty. Blocks.
     ///
     /// # Errors
-    /// [`InvalidData`](io::ErrorKind::InvalidData) with what was found and what to do, else what the disk said.
+    /// [`InvalidData`](io::ErrorKind::InvalidData) with what was found and what to do, or the underlying I/O error.
     pub fn check(self, dir: &Path) -> io::Result<()> {
         let found = Self::found_in(dir)?;
         let Some(other) = found.iter().find(|format| **format != self) else { return Ok(()) };

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Batch, Engine, Keep, Visit};
 use crate::measure::{Counter, Histogram};
 
-/// What an engine does, for a page of metrics.
+/// The disk metrics of an engine, for `/metrics`.
 #[derive(Debug)]
 pub struct DiskMetrics {
     /// How long each commit took, and so each sync.
@@ -17,7 +17,7 @@ pub struct DiskMetrics {
     pub(crate) written: Counter,
 }
 
-/// Any engine, with its work measured.
+/// An engine wrapper that records [`DiskMetrics`].
 #[derive(Debug)]
 pub struct Measured<E> {
     engine: E,
@@ -25,13 +25,13 @@ pub struct Measured<E> {
 }
 
 impl<E: Engine> Measured<E> {
-    /// Measures `engine`.
+    /// Wraps `engine` to record its metrics.
     pub fn new(engine: E) -> Self {
         let metrics = DiskMetrics { commits: Histogram::doubling(0.001, 14), written: Counter::default() };
         Self { engine, metrics: Arc::new(metrics) }
     }
 
-    /// What was measured, now and later.
+    /// A live handle to the metrics.
     pub fn metrics(&self) -> Arc<DiskMetrics> {
         self.metrics.clone()
     }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::{Batch, Engine, Visit};
 
-/// A map in memory. Clones share it, so a store can be opened again on what an earlier one committed.
+/// An in-memory engine. Clones share their data, so a store can be reopened on what an earlier one committed.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryEngine {
     shared: Arc<Mutex<Shared>>,

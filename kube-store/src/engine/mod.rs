@@ -1,6 +1,7 @@
-//! Where a durable store keeps its records: an ordered map of byte strings that syncs.
+//! Storage engines of a durable store: an ordered map of byte strings with synced commits.
 //!
-//! [`LogEngine`] is the one to use. Another is three methods; this keeps everything in one file, which it writes anew each time:
+//! [`LogEngine`] is the recommended one. A custom engine implements three methods; this one keeps everything in one
+//! file, which it rewrites on every commit:
 //! ```
 //! use std::collections::BTreeMap;
 //! use std::io::{self, Write};
@@ -95,37 +96,40 @@ pub use self::memory::{Fault, MemoryEngine};
 #[cfg(feature = "rocksdb")]
 pub use self::rocksdb::RocksDbEngine;
 
-/// What a scan calls with each key and value.
+/// The callback of [`Engine::scan`], called with each key and value.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 
-/// What a load calls with each key and value.
+/// The callback of [`Engine::load`], called with each key and owned value.
 pub type Keep<'a> = dyn FnMut(&[u8], Bytes) -> io::Result<()> + 'a;
 
-/// An ordered map of byte strings with atomic, durable batches. One thread owns it.
+/// A storage engine: an ordered map of byte strings with atomic, durable batches. One thread owns it.
 ///
-/// All that the store knows is in memory too, so an engine is written all the time and read once, when the store opens.
+/// The store also holds all its data in memory, so an engine is written continuously but read only once, when the store
+/// opens.
+#[doc(alias = "backend")]
 pub trait Engine: Send + Debug + 'static {
     /// Calls `visit` with every entry whose key starts with `prefix`, in order of keys, until it fails.
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()>;
 
-    /// As [`Engine::scan`], with values that can be kept. An engine that has read its values when it was opened gives them away
-    /// here, so that nothing is read or copied a second time; it forgets them with the first commit.
+    /// Scans the entries with `prefix` like [`Engine::scan`], but yields owned values. An engine that read its values
+    /// on opening hands them over here, to avoid a second read or copy; it drops them at the first commit.
     fn load(&self, prefix: &[u8], visit: &mut Keep<'_>) -> io::Result<()> {
         self.scan(prefix, &mut |key, value| visit(key, Bytes::copy_from_slice(value)))
     }
 
-    /// Does all of `batch` or nothing, and returns when it would survive a crash. After an error whether the batch happened is
-    /// open, and the engine is not used again unless it [can go on](Engine::can_go_on).
+    /// Commits `batch` atomically, and returns once it is durable. After an error the batch may or may not have been
+    /// committed, and the engine is not used again unless it [can recover](Engine::can_go_on).
     fn commit(&mut self, batch: &Batch) -> io::Result<()>;
 
-    /// Whether, after an error, it takes the same batch again, or one that begins with it; nothing else is asked of it in between. So a
-    /// store goes on by itself once a full disk has space again. By default it does not.
+    /// Whether a failed commit can be retried with the same batch, or one that starts with it; no other call is made in
+    /// between. This lets a store recover by itself once a full disk has space again. Default: false.
     fn can_go_on(&self) -> bool {
         false
     }
 
-    /// Gives back a part of the space that is taken on the disk and not needed; answers whether there is more to do. Commits may
-    /// come in between. An engine that has nothing to give back does nothing, as by default. Errors are as those of a commit.
+    /// Reclaims part of the unused disk space and returns whether there is more to do. Commits may be interleaved. The
+    /// default does nothing, as does an engine with nothing to reclaim. Errors are treated like those of a commit.
+    #[doc(alias = "defragment")]
     fn shrink(&mut self) -> io::Result<bool> {
         Ok(false)
     }
@@ -133,14 +137,15 @@ pub trait Engine: Send + Debug + 'static {
     /// Bytes on disk, roughly.
     fn disk_bytes(&self) -> u64;
 
-    /// Whether the engine itself makes sure, by checksums, that what a scan gives is what was committed. The store then does
-    /// not check its own once more.
+    /// Whether the engine verifies scanned data with its own checksums. If so, the store skips its own checksum
+    /// verification.
     fn verifies(&self) -> bool {
         false
     }
 }
 
-/// Puts and deletes to be done together, in one buffer.
+/// A write batch: puts and deletes that are committed atomically, in one buffer.
+#[doc(alias = "WriteBatch")]
 #[derive(Debug, Default)]
 pub struct Batch {
     buffer: Vec<u8>,
@@ -189,7 +194,7 @@ impl Batch {
         self.buffer.len()
     }
 
-    /// Forgets all entries and keeps the memory, unless it has become large.
+    /// Removes all entries, keeping the allocation unless it has grown large.
     pub fn clear(&mut self) {
         /// What a batch keeps for the next one.
         const KEEP: usize = 1 << 20;

@@ -25,8 +25,9 @@ impl RocksDbEngine {
     /// Opens or creates the database. Blocks.
     ///
     /// # Errors
-    /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) when another process has it, [`InvalidData`](io::ErrorKind::InvalidData) when the
-    /// directory holds another [`Format`], else what the disk said.
+    /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) if another process holds the lock;
+    /// [`InvalidData`](io::ErrorKind::InvalidData) if the directory holds another [`Format`]; otherwise the underlying
+    /// I/O error.
     pub fn open(dir: &Path) -> io::Result<Self> {
         Format::RocksDb.check(dir)?;
         let mut options = Options::default();

@@ -33,12 +33,12 @@ impl Target {
         let tls = match (scheme, tls) {
             ("http" | "unix", _) => None,
             ("https" | "unixs", Some(tls)) => {
-                let (host, _) = address.rsplit_once(':').ok_or_else(|| wrong("a port is missing"))?;
+                let (host, _) = address.rsplit_once(':').ok_or_else(|| wrong("missing port"))?;
                 let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-                let name = ServerName::try_from(host).map_err(|_| wrong("not the name of a host"))?;
+                let name = ServerName::try_from(host).map_err(|_| wrong("invalid host name"))?;
                 Some((TlsConnector::from(tls), name))
             }
-            ("https" | "unixs", None) => return Err(wrong("there are no certificates for TLS")),
+            ("https" | "unixs", None) => return Err(wrong("no TLS certificates configured")),
             _ => return Err(wrong("expected http, https, unix or unixs")),
         };
         Ok(Self { address, is_file: scheme.starts_with("unix"), tls })

@@ -30,17 +30,17 @@ use pb::watch_client::WatchClient;
 const MAX_MESSAGE: usize = usize::MAX;
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
-/// A store in an etcd v3 cluster. Limits, retention and durability are the cluster's, so that somebody has to compact it, as
-/// [`EtcdStore::compact_every`] does. Each watch has a stream of its own on one connection; its buffer is that of the connection, and etcd
-/// holds back what is not read.
+/// A store backed by an etcd v3 cluster. Limits, retention and durability are the cluster's, so something has to
+/// compact it, for example [`EtcdStore::compact_every`]. Each watch has its own stream on a shared connection; only the
+/// connection buffers events, and etcd holds back what has not been read.
 ///
-/// Of several members one is asked, and the next when it does not answer or has no leader. Reads are asked again there by themselves. A write
-/// is not, since it may have happened; watches end, and can be started again from where they were. Reports of progress of an etcd before
-/// 3.4.31 and 3.5.13 come too early; there, one costs a read of the watched keys. Single keys that many callers read at once are read
-/// together.
+/// The client uses one member at a time and fails over when it stops responding or has no leader. Reads are retried
+/// automatically. Writes are not, since they may have been applied; watches end and can be resumed from their last
+/// revision. etcd before 3.4.31 and 3.5.13 sends progress notifications too early; there, each costs a read of the
+/// watched keys. Concurrent single-key reads are batched.
 ///
-/// etcd says less than this crate about what went wrong, so some details of errors are 0 or empty, and of
-/// [`StoreStatus`] `compacted`, `watchers` and `failure` are not known.
+/// etcd's errors carry less detail than this crate's, so some error fields are 0 or empty, and `compacted`, `watchers`
+/// and `failure` of [`StoreStatus`] are unknown.
 #[derive(Debug, Clone)]
 pub struct EtcdStore {
     way: Way,
@@ -52,17 +52,17 @@ pub struct EtcdStore {
 type Asked = WeakShared<BoxFuture<'static, Result<pb::StatusResponse, Status>>>;
 
 impl EtcdStore {
-    /// Connects to `endpoint`, as `http://127.0.0.1:2379` or `unix:///run/etcd.sock`.
+    /// Connects to `endpoint`, such as `http://127.0.0.1:2379` or `unix:///run/etcd.sock`.
     pub async fn connect(endpoint: impl Into<String>) -> Result<Self> {
         Self::open(EtcdConfig::new([endpoint])).await
     }
 
-    /// Connects to the first member that answers.
+    /// Connects to the first member that responds.
     pub async fn open(config: EtcdConfig) -> Result<Self> {
         Ok(Self { way: Way::connect(&config).await?, reads: Arc::default(), asked: Arc::default() })
     }
 
-    /// Uses a connection made elsewhere.
+    /// Uses an existing gRPC channel.
     pub fn with_channel(channel: tonic::transport::Channel) -> Self {
         Self { way: Way::Given(channel), reads: Arc::default(), asked: Arc::default() }
     }
@@ -242,7 +242,7 @@ impl Reading {
     fn take_proven(&mut self, response: pb::WatchResponse) -> Result<()> {
         for mut part in by_revision(response).into_iter().filter(|part| !part.events.is_empty()) {
             if part.revision <= self.seen {
-                let reason = format!("etcd told revision {} after {}", part.revision, self.seen);
+                let reason = format!("etcd watch sent revision {} after {}", part.revision, self.seen);
                 return Err(Error::Unavailable { reason });
             }
             self.seen = part.revision;

@@ -73,7 +73,7 @@ impl Loader {
             Change::Format => self.known = true,
             Change::Grant { id, ttl, left } => state.leases.insert(id, ttl, left, self.now),
             Change::Compact { .. } if !self.places.is_empty() => {
-                return Err(Error::corrupt("where history starts is told after history"));
+                return Err(Error::corrupt("compaction record follows the key revisions"));
             }
             Change::Compact { revision } => {
                 state.compacted = revision;
@@ -99,7 +99,9 @@ impl Loader {
             self.revision = revision;
             if revision != self.state.log.next() {
                 let wanted = self.state.log.next();
-                return Err(Error::corrupt(format!("revision {revision} follows, {wanted} is missing")));
+                return Err(Error::corrupt(format!(
+                    "found revision {revision}, but revision {wanted} is missing"
+                )));
             }
         }
         self.places.push(Place { revision, at: self.events.len(), sub });
@@ -189,7 +191,7 @@ impl Loader {
         (state.visible, state.taken) = (state.head, state.head);
         if !self.known {
             if state.head > 1 {
-                return Err(Error::corrupt("the format is not given"));
+                return Err(Error::corrupt("format record is missing"));
             }
             state.note(Change::Format);
         }

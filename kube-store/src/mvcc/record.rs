@@ -101,7 +101,7 @@ impl Change {
     pub(crate) fn decode(key: &[u8], value: Bytes) -> Result<Self> {
         match value.split_last_chunk() {
             Some((body, sum)) if checksum(key, body) == *sum => Self::decode_verified(key, value),
-            _ => Err(Error::corrupt(format!("the checksum of entry {} is wrong", key.escape_ascii()))),
+            _ => Err(Error::corrupt(format!("checksum mismatch in entry {}", key.escape_ascii()))),
         }
     }
 
@@ -112,8 +112,8 @@ impl Change {
             decode(key, value)
         });
         change.ok_or_else(|| match key.first() {
-            Some(b'r') => Error::corrupt("it is that of a member of a Raft group: start it as that member"),
-            _ => Error::corrupt(format!("entry {}", key.escape_ascii())),
+            Some(b'r') => Error::corrupt("it belongs to a member of a Raft group: start it as that member"),
+            _ => Error::corrupt(format!("malformed entry {}", key.escape_ascii())),
         })?
     }
 }
@@ -147,9 +147,8 @@ fn decode(key: &[u8], body: Bytes) -> Option<Result<Change>> {
         b'f' => match take_number(&mut value)? {
             FORMAT => Change::Format,
             other => {
-                let what = format!(
-                    "format {other} is not known: run the release that wrote it, or restore a snapshot"
-                );
+                let what =
+                    format!("unknown format {other}: run the release that wrote it, or restore a snapshot");
                 return Some(Err(Error::corrupt(what)));
             }
         },

@@ -143,5 +143,5 @@ impl Reader {
 
 /// The error for a record that is not what was written.
 pub(super) fn damaged() -> Error {
-    Error::corrupt("a replicated record is damaged")
+    Error::corrupt("malformed Raft record")
 }

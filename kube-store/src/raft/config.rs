@@ -5,66 +5,71 @@ use std::time::Duration;
 use super::MemberInfo;
 use crate::{Config, Error, Result};
 
-/// A member's place in its group, and its limits.
+/// The identity, timing and limits of a Raft member.
 #[derive(Debug, Clone)]
 pub struct RaftConfig {
-    /// This member's number, not 0.
+    /// This member's ID, not 0.
     pub id: u64,
-    /// Names the group. Messages of another group are dropped.
+    /// The cluster ID. Messages with another cluster ID are dropped.
     pub cluster: u64,
-    /// What to do when the disk is empty; a disk that holds a member goes on from there whatever this says.
+    /// How to bootstrap on an empty disk; ignored if the disk already holds a member's state.
     pub start: Start,
     /// Length of a tick. Default 100 ms.
     pub tick: Duration,
     /// Ticks between a leader's heartbeats. Default 1.
     pub heartbeat_ticks: usize,
-    /// Ticks without a leader until a member stands for election, at least; at most, and by chance, twice as many.
-    /// Default 10.
+    /// The minimum election timeout in ticks; the actual timeout is randomized up to twice that. Default 10.
     pub election_ticks: usize,
     /// Largest batch of entries in one message, in bytes, but always at least one entry. Default 1 MiB.
     pub max_message_bytes: u64,
-    /// Messages of entries under way to one member. Default 64.
+    /// Maximum in-flight append messages per follower. Default 64.
     pub max_inflight: usize,
-    /// Proposals in a leader's log that are not committed, in bytes; more are refused. Default 64 MiB.
+    /// Maximum size of the uncommitted proposals in a leader's log, in bytes; further ones are rejected. Default 64
+    /// MiB.
     pub max_uncommitted_bytes: u64,
-    /// Entries kept for slow members after they were applied; a member that is further behind gets a snapshot.
-    /// Default 5,000, as etcd.
+    /// Applied entries retained for slow followers; a follower that is further behind gets a snapshot. Default 5,000,
+    /// as in etcd.
+    #[doc(alias = "SnapshotCatchUpEntries")]
     pub keep_entries: u64,
-    /// The same in bytes; the log is held in memory. Default 64 MiB.
+    /// Maximum size of the applied entries retained for slow followers, in bytes; the log is held in memory. Default 64
+    /// MiB.
     pub keep_bytes: u64,
-    /// Part of a snapshot in one message, in bytes. Default 256 KiB.
+    /// Size of a snapshot chunk, in bytes. Default 256 KiB.
     pub chunk_bytes: usize,
-    /// How long a call waits for the group. Default 7 s, as etcd.
+    /// The request timeout. Default 7 s, as in etcd.
     pub timeout: Duration,
-    /// How a leader makes sure that a read sees what is newest. Default: by asking a majority.
+    /// How a leader keeps reads linearizable. Default: by confirming its leadership with a quorum.
     pub reads: ReadMode,
-    /// Limits and retention of the store. Its seed decides elections too.
+    /// Limits and retention of the store. Its seed also randomizes election timeouts.
     pub store: Config,
 }
 
-/// How a leader makes sure that a read sees what is newest. All members of a group must have the same.
+/// How a leader keeps reads linearizable. All members of a group must use the same mode.
+#[doc(alias = "ReadOnlyOption")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ReadMode {
-    /// It asks a majority whether it still leads, once for all reads that wait. No clock matters.
+    /// ReadIndex: the leader confirms its leadership with a quorum, once for all pending reads. Independent of clocks.
+    #[doc(alias = "ReadIndex")]
     #[default]
     Quorum,
-    /// It asks only now and then, and answers alone for a while after, until shortly before another could be elected. Then
-    /// clocks matter: a read may miss the newest writes if a clock is faster than said here, or stands still while its
-    /// process goes on, as when a virtual machine is suspended. A member that starts gives nobody its vote for the shortest
-    /// time of an election.
+    /// Lease-based reads: the leader confirms its leadership periodically and then serves reads locally until shortly
+    /// before another leader could be elected. This depends on clocks: a read may be stale if a clock drifts more than
+    /// configured, or stops while its process continues, as when a virtual machine is suspended. A starting member
+    /// grants no vote for the minimum election timeout.
     Lease {
-        /// By how much, in percent, one member's clock may be faster than another's. 20 is far more than any that works.
+        /// Maximum clock drift between members, in percent. 20 is far more than any working clock has.
         drift_percent: u32,
     },
 }
 
-/// How a member with an empty disk begins.
+/// How a member with an empty disk bootstraps.
+#[doc(alias = "initial-cluster-state")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Start {
-    /// As one of these first members of a new group; all of them must be given the same list. A member that lost its disk
-    /// must not begin so again, for it may have voted: remove it, and add another with a new number.
+    /// As one of these initial members of a new group; all of them must be given the same list. A member that lost its
+    /// disk must not bootstrap this way again, as it may have voted: remove it, and add a member with a new ID.
     New(Vec<MemberInfo>),
-    /// As a member that the group has added, or will.
+    /// As a member that an existing group has added or will add.
     Join,
 }
 
@@ -100,17 +105,15 @@ impl RaftConfig {
         Self { start: Start::Join, ..Self::member(id, 1) }
     }
 
-    /// Refuses what cannot work.
+    /// Validates the configuration.
     pub fn validate(&self) -> Result<()> {
         self.store.validate()?;
         let wrong = |reason: &str| Err(Error::Unavailable { reason: reason.into() });
         if self.id == 0 {
-            return wrong("a member's number must not be 0");
+            return wrong("member ID must not be 0");
         }
         if self.heartbeat_ticks == 0 || self.election_ticks <= self.heartbeat_ticks {
-            return wrong(
-                "an election must take more ticks than a heartbeat, and a heartbeat more than none",
-            );
+            return wrong("election_ticks must be greater than heartbeat_ticks, which must not be 0");
         }
         if self.tick.is_zero() || self.timeout.is_zero() {
             return wrong("intervals must not be zero");
@@ -119,11 +122,13 @@ impl RaftConfig {
             || self.chunk_bytes == 0
             || self.max_uncommitted_bytes < self.max_message_bytes
         {
-            return wrong("a limit of the replication lets nothing pass");
+            return wrong(
+                "max_inflight and chunk_bytes must not be 0, and max_uncommitted_bytes must be at least max_message_bytes",
+            );
         }
         match &self.start {
             Start::New(members) if !members.iter().any(|m| m.id == self.id && !m.learner) => {
-                wrong("a first member must be one of the voters of the new group")
+                wrong("an initial member must be a voter of the new group")
             }
             _ => Ok(()),
         }

@@ -350,7 +350,7 @@ impl Core {
             }
             match protobuf::Message::write_to_bytes(&message) {
                 Ok(bytes) => out.push(self.outgoing(to, &Frame::Raft(bytes.into()))),
-                Err(error) => tracing::error!(%error, "a message could not be encoded"),
+                Err(error) => tracing::error!(%error, "failed to encode Raft message"),
             }
         }
     }
@@ -433,7 +433,7 @@ fn begin_or_check(loaded: &mut Loaded, config: &RaftConfig) -> Result<()> {
         None => begin(loaded, &config.start),
         Some(identity) if identity == (config.cluster, config.id) => {}
         Some((cluster, id)) => {
-            return Err(Error::corrupt(format!("the disk is that of member {id:x} of group {cluster:x}")));
+            return Err(Error::corrupt(format!("it belongs to member {id:x} of cluster {cluster:x}")));
         }
     }
     Ok(())

@@ -105,7 +105,7 @@ impl Task {
     pub(super) async fn run(mut self) {
         let outcome = self.serve().await;
         if let Err(error) = outcome {
-            tracing::error!(member = self.core.id, %error, "the member stopped");
+            tracing::error!(member = self.core.id, %error, "Raft member stopped");
             self.store.fail(error.clone());
             self.calls.proposals.drain().for_each(|(_, caller)| drop(caller.send(Err(error.clone()))));
             self.calls.reads.drain().for_each(|(_, caller)| drop(caller.send(Err(error.clone()))));

@@ -5,39 +5,40 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::codec::{Reader, Writer, damaged};
 use crate::{Precondition, Result};
 
-/// One member of a group, as every member knows it.
+/// A member's entry in the group's replicated member list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberInfo {
-    /// Its number, never 0, never used again once it was removed.
+    /// The member ID: never 0, and never reused after removal.
     pub id: u64,
-    /// Its name, for people; empty until it is known.
+    /// The human-readable name; empty until it is known.
     pub name: String,
     /// Where the other members reach it.
     pub peer_urls: Vec<String>,
     /// Where clients reach it.
     pub client_urls: Vec<String>,
-    /// Whether it only follows and has no vote.
+    /// Whether it is a learner (a non-voting member).
     pub learner: bool,
 }
 
 impl MemberInfo {
-    /// A voter without any address, as in one process.
+    /// A voter without URLs, as in an in-process group.
     pub fn new(id: u64) -> Self {
         Self { id, ..Self::default() }
     }
 }
 
-/// One change of who belongs to the group. Several at once are one step: with more than one change of voters, both the old
-/// and the new majority have to agree until it is done (joint consensus).
+/// A membership change. Several changes are applied as one step: if more than one voter changes, both the old and the
+/// new quorum must agree until it completes (joint consensus).
+#[doc(alias = "ConfChange")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberChange {
     /// Adds a member, as a learner if it says so. Give it an empty disk and start it with [`Start::Join`](super::Start).
     Add(MemberInfo),
-    /// Gives a learner that caught up a vote.
+    /// Promotes a learner that has caught up to a voter.
     Promote(u64),
-    /// Changes a member's name and addresses; `learner` is not looked at.
+    /// Updates a member's name and URLs; `learner` is ignored.
     Update(MemberInfo),
-    /// Removes a member; it stops when it hears of that.
+    /// Removes a member; it stops when it learns of its removal.
     Remove(u64),
 }
 

@@ -28,15 +28,15 @@
 //! - [`RaftStore`] is a member; it implements [`Store`](crate::Store). [`RaftConfig`] says which member it is.
 //! - [`Transport`] carries opaque bytes between members; [`LocalNetwork`] does so within a process, `PeerNetwork` (with
 //!   feature `server`) over gRPC.
-//! - [`MemberChange`] changes who belongs to the group, [`RaftStatus`] tells how a member sees it.
-//! - Private: `core` is a member as a value, run by `driver` and, under faults, by `testing::simulation`. `command` is what
-//!   the log holds, `wire` what members send, `record` what is on the disk, `snapshot` and `transfer` how a member that is
-//!   too far behind catches up.
+//! - [`MemberChange`] is a membership change; [`RaftStatus`] is a member's view of the group.
+//! - Private: `core` is a member's pure state machine, run by `driver` and, with fault injection, by
+//!   `testing::simulation`. `command` is the format of log entries, `wire` of peer messages, `record` of data on disk;
+//!   `snapshot` and `transfer` catch up a member that is too far behind.
 //!
-//! What differs from etcd: a keep-alive of a lease is replicated like a write, so it costs one, and survives a change of
-//! leader. While a snapshot is sent, the leader keeps what a compaction would free. What does not: if a leader is removed from a
-//! group of two and crashes before the other member knows, or is not heard by it any more, that member can decide nothing by itself
-//! and has to be restored from a snapshot, as the documentation of etcd's Raft says of its own.
+//! Differences from etcd: a lease keep-alive is replicated like a write, so it costs as much as one and survives a
+//! leader change. While a snapshot is being sent, the leader retains what a compaction would free. As in etcd: if the
+//! leader of a two-member group is removed and crashes or becomes unreachable before the other member learns of the
+//! removal, that member has no quorum and must be restored from a snapshot, as etcd's Raft documentation also warns.
 
 mod codec;
 mod command;

@@ -2,38 +2,38 @@
 
 use super::MemberInfo;
 
-/// How a member sees its group.
+/// A member's view of its Raft group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RaftStatus {
-    /// This member.
+    /// This member's ID.
     pub id: u64,
-    /// Who leads, as far as this member knows.
+    /// The leader's ID, as far as this member knows.
     pub leader: Option<u64>,
-    /// What this member is.
+    /// This member's role.
     pub role: Role,
-    /// The newest term it has heard of.
+    /// The current term, as far as this member knows.
     pub term: u64,
-    /// How much of the log is committed, as far as it knows.
+    /// The commit index, as far as this member knows.
     pub committed: u64,
-    /// How much of the log its state holds.
+    /// The applied index.
     pub applied: u64,
-    /// All members, by number.
+    /// All members, ordered by ID.
     pub members: Vec<MemberInfo>,
-    /// Numbers of the members that were removed, to whom nobody listens any more; this one's as soon as it hears of that, which may be
-    /// before it leaves `members`.
+    /// IDs of removed members, whose messages are ignored. This member's ID appears as soon as it learns of its
+    /// removal, which may be before it leaves `members`.
     pub removed: Vec<u64>,
 }
 
-/// What a member is in its group.
+/// A member's Raft role.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Role {
-    /// It puts writes into the log.
+    /// The leader, which appends writes to the log.
     Leader,
-    /// It follows, and votes.
+    /// A voting follower.
     #[default]
     Follower,
-    /// It asks for votes.
+    /// A candidate, which is requesting votes.
     Candidate,
-    /// It follows without a vote, or is not a member yet.
+    /// A non-voting follower, or not yet a member.
     Learner,
 }

@@ -28,12 +28,12 @@ const CALLS: usize = 4096;
 /// Inputs of a member that wait: calls, and as many frames.
 const QUEUE: usize = 2 * CALLS;
 
-/// One member of a group that replicates a store. Every member answers everything: writes go to the leader, and reads and
-/// watches are answered here once this member holds what was committed when they came. An answered write is on the disks of
-/// a majority.
+/// One member of a Raft-replicated store. Every member serves every request: writes are forwarded to the leader, and
+/// reads and watches are served locally once this member has applied everything that was committed when they arrived.
+/// An acknowledged write is durable on a quorum.
 ///
-/// A write that failed with [`Error::Unavailable`] may have happened. A member whose disk fails, or whose disk holds
-/// something damaged, stops and serves nothing.
+/// A write that failed with [`Error::Unavailable`] may have been applied. A member whose disk fails or holds corrupt
+/// data stops and serves nothing.
 #[derive(Debug)]
 pub struct RaftStore {
     store: Arc<Driver>,
@@ -48,7 +48,7 @@ pub struct RaftStore {
 }
 
 impl RaftStore {
-    /// Which member of which group `engine` holds, if any: its group's number, then its own. Blocks.
+    /// Returns the cluster ID and member ID stored in `engine`, if any. Blocks.
     pub fn identity(engine: &dyn Engine) -> Result<Option<(u64, u64)>> {
         record::identity(engine)
     }
@@ -57,7 +57,7 @@ impl RaftStore {
     /// through [`RaftStore::inbox`]. Call it within a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] when the disk holds something damaged, or another member.
+    /// [`Error::Corrupt`] if the disk holds corrupt data or belongs to another member.
     pub async fn open(
         engine: impl Engine,
         config: RaftConfig,
@@ -86,48 +86,48 @@ impl RaftStore {
         Ok(Self { store, config, inputs, status, gauges, calls, rng, task, _stop })
     }
 
-    /// Where others reach this member.
+    /// The inbox for frames from peers.
     pub fn inbox(&self) -> Inbox {
         Inbox(self.inputs.clone())
     }
 
-    /// Number of the group.
+    /// The cluster ID.
     pub fn cluster(&self) -> u64 {
         self.config.cluster
     }
 
-    /// Number of this member.
+    /// This member's ID.
     pub fn id(&self) -> u64 {
         self.config.id
     }
 
-    /// Shortest time without a leader after which a member asks for votes.
+    /// The minimum election timeout.
     pub fn election_timeout(&self) -> std::time::Duration {
         let ticks = u32::try_from(self.config.election_ticks).unwrap_or(u32::MAX);
         self.config.tick.saturating_mul(ticks)
     }
 
-    /// The newest term this member has heard of.
+    /// The current term, as far as this member knows.
     pub fn term(&self) -> u64 {
         self.status.borrow().term
     }
 
-    /// Who leads, as far as this member knows.
+    /// The leader's ID, as far as this member knows.
     pub fn leader(&self) -> Option<u64> {
         self.status.borrow().leader
     }
 
-    /// Whether this member follows without a vote, or is not a member yet.
+    /// Whether this member is a learner, or not yet a member.
     pub fn is_learner(&self) -> bool {
         self.status.borrow().role == Role::Learner
     }
 
-    /// How this member sees its group, and how that changes.
+    /// Subscribes to this member's Raft status.
     pub fn watch_status(&self) -> watch::Receiver<RaftStatus> {
         self.status.clone()
     }
 
-    /// How this member sees its group.
+    /// This member's current Raft status.
     pub fn raft_status(&self) -> RaftStatus {
         self.status.borrow().clone()
     }
@@ -138,19 +138,20 @@ impl RaftStore {
         self.gauges.late.load(Ordering::Relaxed)
     }
 
-    /// Waits until this member's view of its group is as wanted, and answers it.
+    /// Waits until this member's Raft status satisfies `wanted`, and returns it.
     pub async fn wait_for(&self, wanted: impl FnMut(&RaftStatus) -> bool) -> Result<RaftStatus> {
         let seen = self.status.clone().wait_for(wanted).await.map(|status| status.clone());
         seen.map_err(|_| Error::closed())
     }
 
-    /// Changes who belongs to the group, in one step. Only one change is under way at a time, and a learner gets a vote only
-    /// once it has caught up; else this is [`Error::Unavailable`].
+    /// Applies membership changes as one step. Only one change may be in progress at a time, and a learner can only be
+    /// promoted once it has caught up; otherwise this returns [`Error::Unavailable`].
     pub async fn change_members(&self, changes: Vec<MemberChange>) -> Result<()> {
         self.propose(Command::Members(changes)).await.map(drop)
     }
 
-    /// Lets member `to` lead, and waits until it does.
+    /// Transfers leadership to member `to`, and waits until it is the leader.
+    #[doc(alias = "MoveLeader")]
     pub async fn transfer_leader(&self, to: u64) -> Result<()> {
         let send = self.inputs.send(Input::Transfer(to));
         send.await.map_err(|_| Error::closed())?;
@@ -158,7 +159,8 @@ impl RaftStore {
         timeout(self.config.timeout, leads).await.map_err(|_| timed_out())?.map(drop)
     }
 
-    /// The members as of now; [`RaftStore::raft_status`] tells them as this member knows them, which may be behind.
+    /// Returns the member list with a linearizable read; [`RaftStore::raft_status`] has the local view, which may be
+    /// stale.
     pub async fn members(&self) -> Result<Vec<MemberInfo>> {
         self.catch_up().await?;
         // The first answer may come before the status is told, the second comes after.
@@ -166,7 +168,7 @@ impl RaftStore {
         Ok(self.status.borrow().members.clone())
     }
 
-    /// Reads this member's state as it is, which may be behind the others'.
+    /// Does a serializable read of this member's local state, which may be stale.
     pub async fn range_serializable(&self, request: RangeRequest) -> Result<RangeResponse> {
         self.store.range(request).await
     }
@@ -176,7 +178,7 @@ impl RaftStore {
         let Self { task, _stop, .. } = self;
         drop(_stop);
         if task.await.is_err() {
-            tracing::error!("the member's task panicked");
+            tracing::error!("Raft member task panicked");
         }
     }
 
@@ -328,5 +330,5 @@ fn timed_out() -> Error {
 }
 
 fn mixed_up() -> Error {
-    Error::corrupt("the answer is to another request")
+    Error::corrupt("response does not match the request")
 }

@@ -232,7 +232,7 @@ impl Transfers {
             }
             Ok(()) => (taken, incoming.finish()),
             Err(error) => {
-                tracing::warn!(from = chunk.from, %error, "a snapshot makes no sense");
+                tracing::warn!(from = chunk.from, %error, "received invalid snapshot chunk");
                 (0, None)
             }
         }
@@ -251,7 +251,7 @@ impl Incoming {
         match self.sink.finish() {
             Ok((applied, state)) => Some((self.message, Arrived { applied, state })),
             Err(error) => {
-                tracing::warn!(from = self.from, %error, "a snapshot did not arrive whole");
+                tracing::warn!(from = self.from, %error, "received incomplete snapshot");
                 None
             }
         }

@@ -11,34 +11,36 @@ use tokio::sync::mpsc;
 use super::MemberInfo;
 use super::driver::Input;
 
-/// Carries frames to other members. It may lose, repeat, delay and reorder them, and must not change them: a changed frame
-/// is noticed by its checksum and dropped. It should authenticate members, for the frames do not.
+/// Carries frames to peers. It may lose, duplicate, delay and reorder them, but must not modify them: a modified frame
+/// fails its checksum and is dropped. It should authenticate peers, since frames are not authenticated.
 pub trait Transport: Send + Sync + Debug + 'static {
     /// Sends a frame to a member, or drops it: this never waits, and queues are bounded.
     fn send(&self, to: u64, frame: Bytes);
 
-    /// The same for a part of a snapshot, of which there are many: it should not hold up other frames.
+    /// Sends a snapshot chunk to a member or drops it, without waiting. Chunks are numerous and should not delay other
+    /// frames.
     fn send_part(&self, to: u64, frame: Bytes) {
         self.send(to, frame);
     }
 
-    /// Says who the members are, at the beginning and whenever that changes; none, if this one does not know yet.
+    /// Receives the member list, at startup and on every change; empty if this member does not know it yet.
     fn members(&self, members: &[MemberInfo]) {
         let _ = members;
     }
 }
 
-/// Where a member takes frames. Whoever listens for a member hands what arrives to it.
+/// A member's queue of incoming frames. The transport's listener delivers received frames to it.
 #[derive(Debug, Clone)]
 pub struct Inbox(pub(super) mpsc::Sender<Input>);
 
 impl Inbox {
-    /// Hands over a frame; drops it when the member is behind or gone.
+    /// Delivers a frame, or drops it if the member is overloaded or has stopped.
     pub fn deliver(&self, frame: Bytes) {
         let _ = self.0.try_send(Input::Frame(frame));
     }
 
-    /// Says that the group has removed the member, which then stops. Only another member may be believed that.
+    /// Reports that the group has removed the member, which then stops. Only trust this information from another
+    /// member.
     pub fn removed(&self) {
         let _ = self.0.try_send(Input::Removed);
     }
@@ -61,12 +63,13 @@ impl LocalNetwork {
         Arc::new(Wire { network: self.clone(), from })
     }
 
-    /// Lets others reach a member; a member of the same number that was there before is not reached any more.
+    /// Connects a member's inbox to the network, replacing any earlier one with the same ID.
     pub fn attach(&self, id: u64, inbox: Inbox) {
         self.0.lock().inboxes.insert(id, inbox);
     }
 
-    /// Cuts these members off from all others, and nobody else.
+    /// Partitions these members from all others, replacing any earlier partition.
+    #[doc(alias = "partition")]
     pub fn cut_off(&self, members: &[u64]) {
         self.0.lock().cut = members.to_vec();
     }

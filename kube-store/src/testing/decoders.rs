@@ -1,9 +1,9 @@
-//! What reads bytes that anybody may have written, fed with any: for fuzzers and property tests. None may panic, and none
-//! may take much more memory than it is given bytes.
+//! Entry points for fuzzers and property tests into the decoders of untrusted input. None may panic or allocate much
+//! more memory than the size of its input.
 //!
-//! [`Decoder::ALL`] lists them with bytes that they take, to begin with for who changes bytes at random. A test does that for
-//! a moment; the crate in `kube-store/fuzz` has a target of each name for as long as one likes. From there, with `cargo-fuzz`:
-//! `cargo +nightly fuzz run wire`; without it, `./run.sh wire` with any compiler.
+//! [`Decoder::ALL`] lists them with valid inputs as a seed corpus. A test fuzzes them briefly; for longer runs the
+//! crate in `kube-store/fuzz` has a target for each. In that directory, run `cargo +nightly fuzz run wire` with
+//! `cargo-fuzz`, or `./run.sh wire` with any compiler.
 
 use tokio::time::Instant;
 
@@ -12,21 +12,21 @@ use crate::mvcc::{self, State};
 #[cfg(all(feature = "server", feature = "raft"))]
 use crate::{DeleteRequest, PutRequest, TxnRequest};
 
-/// A decoder, and what it takes.
+/// A decoder and its seed corpus.
 #[derive(Debug, Clone, Copy)]
 #[cfg(all(feature = "server", feature = "raft"))]
 pub struct Decoder {
-    /// Also that of its fuzz target.
+    /// The name of the decoder and of its fuzz target.
     pub name: &'static str,
-    /// Feeds it; answers whether the bytes were something whole.
+    /// Runs the decoder and returns whether the input was valid.
     pub feed: fn(&[u8]) -> bool,
-    /// Bytes that are.
+    /// Returns valid inputs.
     pub valid: fn() -> Vec<Vec<u8>>,
 }
 
 #[cfg(all(feature = "server", feature = "raft"))]
 impl Decoder {
-    /// All of them.
+    /// All decoders.
     pub const ALL: [Self; 6] = [
         Self { name: "wire", feed: wire, valid: crate::etcd::server::valid_requests },
         Self { name: "log_record", feed: log_record, valid: valid_log },
@@ -80,19 +80,19 @@ pub fn snapshot(bytes: &[u8]) -> bool {
         && State::load(&engine, Instant::now()).is_ok()
 }
 
-/// Takes `bytes` for what another member sends, and for what the log of a group holds.
+/// Decodes `bytes` as a peer message and as a Raft log entry.
 #[cfg(feature = "raft")]
 pub fn peer(bytes: &[u8]) -> bool {
     crate::raft::decode_peer(bytes)
 }
 
-/// Takes `bytes` for a snapshot of another member, in parts of any size.
+/// Decodes `bytes` as a Raft snapshot, in chunks of any size.
 #[cfg(feature = "raft")]
 pub fn peer_snapshot(bytes: &[u8]) -> bool {
     crate::raft::decode_snapshot(bytes)
 }
 
-/// Takes `bytes` for the token of a user.
+/// Decodes `bytes` as an auth token.
 #[cfg(feature = "server")]
 pub fn token(bytes: &[u8]) -> bool {
     crate::etcd::server::decode_token(bytes)

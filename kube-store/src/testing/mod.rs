@@ -1,4 +1,4 @@
-//! The conformance suite of the seam, for everyone who implements it.
+//! The conformance suite for implementations of [`Store`].
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

@@ -37,7 +37,8 @@ impl Preparing {
 
     /// Waits for the segment.
     pub(super) fn finish(self) -> io::Result<(File, u32)> {
-        let file = self.thread.join().map_err(|_| io::Error::other("making a segment panicked"))?;
+        let file =
+            self.thread.join().map_err(|_| io::Error::other("segment preallocation thread panicked"))?;
         file.map(|file| (file, self.capacity))
     }
 }
@@ -133,13 +134,13 @@ impl LogEngine {
             let segment = first.remove_entry().0;
             let spare = self.retired.replace(segment);
             if let Some(Err(error)) = spare.map(|spare| self.disk.remove(spare)) {
-                tracing::warn!(%error, "a segment that is not needed was not removed");
+                tracing::warn!(%error, "failed to remove obsolete log segment");
             }
         }
     }
 
     fn next(&self) -> io::Result<u32> {
-        self.current.checked_add(1).ok_or_else(|| io::Error::other("all numbers of segments are used"))
+        self.current.checked_add(1).ok_or_else(|| io::Error::other("segment numbers are exhausted"))
     }
 
     /// Size of the next segment: as large as the log, within limits, and large enough for a frame.
@@ -159,5 +160,5 @@ fn needed(space: usize) -> u32 {
 }
 
 fn missing() -> io::Error {
-    io::Error::other("the segment being written is not known")
+    io::Error::other("active segment not found")
 }

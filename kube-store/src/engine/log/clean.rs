@@ -117,6 +117,6 @@ impl Cleaner {
     }
 
     fn damaged(&self) -> io::Error {
-        corrupt(format!("segment {:08x} is damaged at {}", self.window.segment, self.at))
+        corrupt(format!("segment {:08x} is corrupt at offset {}", self.window.segment, self.at))
     }
 }

@@ -79,7 +79,7 @@ impl Disk {
         };
         let capacity = capacity.ok_or_else(|| corrupt(format!("segment {segment:08x} has no header")))?;
         if file.metadata()?.len() != u64::from(capacity) {
-            return Err(corrupt(format!("segment {segment:08x} was cut")));
+            return Err(corrupt(format!("segment {segment:08x} is truncated")));
         }
         Ok((file, capacity))
     }

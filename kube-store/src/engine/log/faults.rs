@@ -57,7 +57,7 @@ impl Faults {
     pub(super) fn error(&self) -> io::Error {
         match self.0.lock().full {
             true => io::ErrorKind::StorageFull.into(),
-            false => io::Error::other("the disk broke"),
+            false => io::Error::other("injected disk failure"),
         }
     }
 }

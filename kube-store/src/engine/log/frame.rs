@@ -76,7 +76,7 @@ fn length(bytes: &[u8]) -> io::Result<u32> {
 }
 
 fn too_large() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, "a batch of 4 GiB")
+    io::Error::new(io::ErrorKind::InvalidInput, "batch exceeds the 4 GiB limit")
 }
 
 /// Bytes that a frame of `length` bytes of entries takes.

@@ -56,7 +56,7 @@ use super::{Batch, Engine, Format, Keep, Visit};
 /// What the buffers keep from one batch to the next.
 const KEEP: usize = 1 << 20;
 
-/// A log in a directory, which it locks against other processes.
+/// A log-structured storage engine in a directory, which it locks against other processes.
 pub struct LogEngine {
     disk: Disk,
     _lock: File,
@@ -104,8 +104,9 @@ impl LogEngine {
     /// Opens or creates the log, and its directory. Blocks.
     ///
     /// # Errors
-    /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) when another process has it, [`InvalidData`](io::ErrorKind::InvalidData)
-    /// when something that was synced is damaged or missing, or the directory holds another [`Format`], else what the disk said.
+    /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) if another process holds the lock;
+    /// [`InvalidData`](io::ErrorKind::InvalidData) if synced data is corrupt or missing, or the directory holds another
+    /// [`Format`]; otherwise the underlying I/O error.
     pub fn open(dir: &Path) -> io::Result<Self> {
         Format::Log.check(dir)?;
         std::fs::create_dir_all(dir)?;
@@ -239,7 +240,7 @@ impl Drop for LogEngine {
         if self.state == Health::Good
             && let Err(error) = self.commit(&Batch::default())
         {
-            tracing::warn!(%error, "the log was not closed");
+            tracing::warn!(%error, "failed to close the log cleanly");
         }
         if let Some(preparing) = self.preparing.take() {
             // Nobody needs the segment now, so it does not matter whether it could be made.

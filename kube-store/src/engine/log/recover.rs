@@ -80,7 +80,7 @@ fn parse_all(disk: &Disk, run: &[u32], readers: usize, mut take: impl FnMut(Pars
         };
         let readers: Vec<_> = (0..readers).map(start).collect();
         run.iter().zip(readers.iter().cycle()).try_for_each(|(_, reader)| {
-            let parsed = reader.recv().map_err(|_| io::Error::other("reading a segment panicked"))?;
+            let parsed = reader.recv().map_err(|_| io::Error::other("segment reader thread panicked"))?;
             parsed.map(&mut take)
         })
     })
@@ -133,7 +133,10 @@ impl Parsed {
         if whole == payload.len() {
             return Ok(());
         }
-        Err(corrupt(format!("segment {:08x} has a frame of no entries at {start}", self.segment)))
+        Err(corrupt(format!(
+            "segment {:08x} has a frame with malformed entries at offset {start}",
+            self.segment
+        )))
     }
 }
 
@@ -183,7 +186,7 @@ impl Log {
         let (current, mark) = match self.last {
             Some(last) => last,
             None if self.start == 1 => (1, Mark { sequence: 0, synced: 0, oldest: 1 }),
-            None => return Err(corrupt(format!("segment {:08x} has lost its frames", self.start))),
+            None => return Err(corrupt(format!("frames of segment {:08x} are missing", self.start))),
         };
         let first = self.extents.iter().find(|(_, extent)| extent.end > FIRST as u32);
         if let Some((first, _)) = first.filter(|(first, _)| **first > mark.oldest) {
@@ -222,7 +225,7 @@ fn refuse_lost(disk: &Disk, segment: u32, from: usize, next: u64, wipe: bool) ->
         if head.mark.synced >= next {
             let (sequence, synced) = (head.mark.sequence, head.mark.synced);
             return Err(corrupt(format!(
-                "frame {next} is damaged or missing: frame {sequence} in segment {segment:08x} at {found} says that {synced} was synced"
+                "frame {next} is corrupt or missing: frame {sequence} in segment {segment:08x} at offset {found} records {synced} as synced"
             )));
         }
         if wipe {

@@ -72,7 +72,7 @@ impl Values<'_> {
         let window = self.windows.first_mut();
         let window = window.ok_or_else(|| corrupt("no segment is open".into()))?;
         let value = window.bytes(place.offset as usize, place.length as usize)?;
-        value.ok_or_else(|| corrupt("a value lies behind its segment".into()))
+        value.ok_or_else(|| corrupt("value extends past the end of its segment".into()))
     }
 }
 

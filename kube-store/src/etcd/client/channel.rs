@@ -51,7 +51,8 @@ impl Channel {
         if last.get(&STATUS).is_some_and(|code| code == "0") {
             return read(data);
         }
-        let other = || Status::unavailable(format!("an answer with HTTP {} is none of gRPC", head.status));
+        let other =
+            || Status::unavailable(format!("unexpected non-gRPC response with HTTP status {}", head.status));
         Err(Status::from_header_map(&last).unwrap_or_else(other))
     }
 
@@ -98,7 +99,7 @@ fn read<A: Message + Default>(mut pieces: Vec<Bytes>) -> Result<A, Status> {
         {
             A::decode(whole.split_off(PREFIX)).map_err(|error| Status::internal(error.to_string()))
         }
-        _ => Err(Status::internal("the answer is not one whole message")),
+        _ => Err(Status::internal("response is not exactly one complete gRPC message")),
     }
 }
 

@@ -46,8 +46,9 @@ impl Turns {
 }
 
 impl EtcdStore {
-    /// Forgets every `interval` what was overwritten before the last time, so that the cluster does not fill up; runs until it is dropped. Of
-    /// many clients that do so one does the work, and another if that one is gone: API servers agree on it by a key, stock ones too.
+    /// Every `interval`, compacts etcd up to the revision of the previous round, so that the cluster does not fill up;
+    /// runs until it is dropped. If several clients do this, only one compacts, and another takes over when it is gone:
+    /// they coordinate through a key, as upstream kube-apiservers do, and with them.
     pub async fn compact_every(&self, interval: Duration) {
         let mut turns = Turns::default();
         loop {
@@ -55,7 +56,7 @@ impl EtcdStore {
             match turns.take(self).await {
                 Ok(Some(revision)) => tracing::debug!(revision, "compacted etcd"),
                 Ok(None) => {}
-                Err(error) => tracing::warn!(%error, "etcd is not compacted"),
+                Err(error) => tracing::warn!(%error, "etcd compaction failed"),
             }
         }
     }

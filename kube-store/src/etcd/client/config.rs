@@ -10,22 +10,23 @@ use rustls::{ClientConfig, RootCertStore};
 
 use crate::{Error, Result};
 
-/// Where an etcd cluster is, and how its members and this client know each other.
+/// The endpoints and TLS settings of an etcd cluster.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct EtcdConfig {
-    /// URLs of members, as `https://10.0.0.1:2379`. One of them is asked until it does not answer any more or has no leader, then the next.
+    /// Client URLs of the members, such as `https://10.0.0.1:2379`. One is used until it stops responding or has no
+    /// leader; then the client fails over to the next.
     pub endpoints: Vec<String>,
-    /// Who has to have signed the members' certificates, PEM. Default: the machine's authorities.
+    /// The CA bundle that verifies the members' certificates, in PEM. Default: the system's root CAs.
     pub ca_pem: Option<String>,
-    /// Certificate and key that this client shows, PEM. Default: none.
+    /// The client certificate and private key, in PEM. Default: none.
     pub identity_pem: Option<(String, String)>,
-    /// How long a member may take to accept a connection before the next one is tried. Default: 3 s.
+    /// Timeout for connecting to a member before the next one is tried. Default: 3 s.
     pub connect_timeout: Duration,
 }
 
 impl EtcdConfig {
-    /// A cluster with these members, without certificates.
+    /// Creates a configuration with these endpoints and no certificates.
     pub fn new(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
@@ -72,11 +73,11 @@ impl EtcdConfig {
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>> {
     let found: Vec<_> =
         CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(wrong)?;
-    if found.is_empty() { Err(wrong("no certificate is in it")) } else { Ok(found) }
+    if found.is_empty() { Err(wrong("no certificate found in PEM data")) } else { Ok(found) }
 }
 
 fn wrong(error: impl fmt::Display) -> Error {
-    Error::Unavailable { reason: format!("certificates for etcd: {error}") }
+    Error::Unavailable { reason: format!("invalid etcd TLS configuration: {error}") }
 }
 
 impl fmt::Debug for EtcdConfig {

@@ -30,7 +30,7 @@ impl Dialer {
         let target = |url: &String| Ok((url.clone(), Target::new(url, tls.clone())?));
         let targets: Arc<[_]> = config.endpoints.iter().map(target).collect::<Result<_>>()?;
         let wrong = |reason| Error::Unavailable { reason };
-        let (url, first) = targets.first().ok_or_else(|| wrong("no URL of an etcd server".to_owned()))?;
+        let (url, first) = targets.first().ok_or_else(|| wrong("no etcd endpoints configured".to_owned()))?;
         let scheme = if url.starts_with("https") || url.starts_with("unixs") { "https" } else { "http" };
         let origin = Uri::try_from(format!("{scheme}://{}", first.authority()));
         let origin = origin.map_err(|error| wrong(format!("{url}: {error}")))?;

@@ -83,7 +83,7 @@ impl<S: Store> Proof<S> {
             [OpResult::Range(now), OpResult::Range(before)] => {
                 Ok((now.kvs.is_empty() && now.count == before.count).then_some(revision))
             }
-            _ => Err(Error::corrupt("the store answered another operation than was asked")),
+            _ => Err(Error::corrupt("store response does not match the requested operation")),
         }
     }
 }

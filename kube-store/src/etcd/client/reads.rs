@@ -57,7 +57,7 @@ impl Reads {
             let _turn = Turn { reads: Arc::clone(self), way: way.clone() };
             return range(way, request).await;
         };
-        answer.await.unwrap_or_else(|_| Err(Status::unavailable("the client of etcd has ended")))
+        answer.await.unwrap_or_else(|_| Err(Status::unavailable("etcd client is closed")))
     }
 
     /// Those who go next; `None`: nobody waits, and there is a question less.

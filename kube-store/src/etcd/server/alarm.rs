@@ -82,7 +82,7 @@ impl Alarms {
         // A full store must still note that it is full, so an alarm that cannot be kept counts until the server ends.
         let kept = self.store.records(vec![(name, raised.then(Bytes::new))]).await;
         if let Err(error) = kept {
-            tracing::warn!(%error, "an alarm is not kept");
+            tracing::warn!(%error, "failed to persist alarm");
         }
         let mut all = self.raised.write();
         let all = &mut all.get_or_insert_default().all;

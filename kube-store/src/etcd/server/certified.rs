@@ -20,7 +20,8 @@ impl Certified {
     }
 }
 
-/// The common name of a certificate in DER; the last one if there are several, as Go has it. Says nothing about who vouches for it.
+/// Returns the Common Name (CN) of a DER certificate; the last one if there are several, as in Go. It does not verify
+/// the certificate.
 pub fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let name = certificate.subject().iter_common_name().last()?.as_str().ok()?;

@@ -27,52 +27,54 @@ pub(super) const VERSION: &str = "3.5.21";
 /// What a message may have more than a request, as etcd has it.
 const OVERHEAD: usize = 512 << 10;
 
-/// What the cluster's list of members says of this server.
+/// This server's entry in the cluster's member list.
 #[derive(Debug, Clone, Default)]
 pub struct Member {
     /// Its name.
     pub name: String,
-    /// Where clients reach it, as `http://127.0.0.1:2379`.
+    /// The advertised client URLs, such as `http://127.0.0.1:2379`.
     pub client_urls: Vec<String>,
-    /// Where other members would reach it, as `http://127.0.0.1:2380`.
+    /// The advertised peer URLs, such as `http://127.0.0.1:2380`.
     pub peer_urls: Vec<String>,
 }
 
-/// What a server needs to know beside its store.
+/// Settings of an [`EtcdServer`].
 #[derive(Debug, Clone)]
 pub struct ServerConfig {
-    /// This server. Default: without name and addresses.
+    /// This server's member entry. Default: no name and no URLs.
     pub member: Member,
-    /// Most operations in a list of a transaction, those inside included. Default 128, as etcd and as the store's own limit.
+    /// Maximum number of operations in one list of a transaction, including nested ones. Default 128, as in etcd and
+    /// the store.
     pub max_txn_ops: usize,
-    /// Largest request that the store takes, in bytes. A message that is half a MiB larger is refused before it is read; what
-    /// lies between hears the store's error. Default 1.5 MiB, as etcd and as the store's own limit.
+    /// The store's maximum request size, in bytes. A message that exceeds it by half a MiB is rejected before it is
+    /// read; one in between gets the store's error. Default 1.5 MiB, as in etcd and the store.
     pub max_request_bytes: usize,
-    /// What the store's quota is, in bytes, to be told by `status`; the store enforces its own. Default 8 GiB.
+    /// The quota that `status` reports, in bytes; the store enforces its own. Default 8 GiB.
     pub quota_bytes: u64,
-    /// How often a password is hashed, as a power of two, from 4 to 31. Default 10, as etcd.
+    /// The bcrypt cost of password hashes (log2 of the rounds), from 4 to 31. Default 10, as in etcd.
     pub bcrypt_cost: u32,
-    /// How long a token lives after its last use. Default 5 minutes, as etcd.
+    /// TTL of an auth token, counted from its last use. Default 5 minutes, as in etcd.
     pub token_ttl: Duration,
-    /// Tokens that are JSON Web Tokens, instead of this crate's own. All members need the same keys. Default none.
+    /// Issues JWTs instead of this crate's own tokens. All members need the same keys. Default none.
     pub json_web_tokens: Option<Arc<JsonWebTokens>>,
-    /// Whether a request without a token comes from the user that its connection's certificate names: only where clients must
-    /// have a certificate. Default false.
+    /// Whether a request without a token is authenticated as the user named in its client certificate. Only enable it
+    /// where client certificates are required. Default false.
     pub client_cert_auth: bool,
     /// Writes that take longer are counted as slow. Default 100 ms, as etcd.
     pub slow: Duration,
-    /// Whether `/metrics` tells how long calls take, by method. Default false, as etcd.
+    /// Whether `/metrics` includes request latencies by method. Default false, as in etcd.
     pub extensive_metrics: bool,
-    /// Whether the methods are served as JSON too, under `/v3/`. Default true, as etcd.
+    /// Whether the JSON gateway is served under `/v3/`. Default true, as in etcd.
     pub json_gateway: bool,
-    /// What the store's engine does, for `/metrics`. Default none.
+    /// The storage engine's metrics, for `/metrics`. Default none.
     pub disk: Option<Arc<DiskMetrics>>,
-    /// What goes to other members and comes from them, for `/metrics`. Default none.
+    /// Peer traffic metrics, for `/metrics`. Default none.
     #[cfg(feature = "raft")]
     pub peers: Option<Arc<crate::raft::PeerMetrics>>,
-    /// When connections are probed on which nothing comes. Default as etcd; `None` for never.
+    /// Keepalive probing of idle connections. Default as in etcd; `None` disables it.
     pub keepalive: Option<Keepalive>,
-    /// The time that members share, for tokens, which all of them honour. Default: the machine's.
+    /// The wall clock for token expiry, which members must share since all of them accept a token. Default: the system
+    /// clock.
     pub clock: fn() -> SystemTime,
 }
 
@@ -111,87 +113,92 @@ impl Default for ServerConfig {
     }
 }
 
-/// Serves the etcd v3 gRPC API on any store, for one member, or (feature `raft`) for each member of a group: keys, watches, leases, members, maintenance, users and roles,
-/// locks, elections and the health of gRPC,
-/// and over HTTP on the same port `/health`, `/livez`, `/readyz`, `/metrics` and `/version`, and as etcd's JSON gateway all
-/// methods under `/v3/`: `curl http://127.0.0.1:2379/v3/kv/range -d '{"key":"Zm9v"}'`.
+/// Serves the etcd v3 gRPC API on any store, as a single member or (feature `raft`) as a member of a Raft group: the
+/// KV, Watch, Lease, Cluster, Maintenance, Auth, Lock, Election and gRPC health services. The same port serves
+/// `/health`, `/livez`, `/readyz`, `/metrics` and `/version` over HTTP, and all methods through etcd's JSON gateway
+/// under `/v3/`: `curl http://127.0.0.1:2379/v3/kv/range -d '{"key":"Zm9v"}'`.
 ///
 /// # Where it differs from etcd 3.4
-/// A test sends the same random traffic to both, and to 3.5 if that is the one installed, and finds no other difference. Requests:
-/// - A transaction that puts a key, and deletes it by a set without an end or in a later inner transaction beside the one
-///   that puts it, is refused as a duplicate, as etcd's documentation has it; etcd does it.
-/// - A range that sorts by something else than the key, has a limit and names no order is sorted before it is cut; etcd cuts
-///   first, so its answer is not the first keys of that order. Equals keep the order of their keys; etcd gives them in any.
-/// - Transactions nest 16 deep.
-/// - A negative start revision of a watch means the next one.
-/// - That a transaction changes a key twice is seen last, after alarms and what its user may.
-/// - While something is corrupt, reads are refused too; etcd goes on with them.
-/// - What a user may do with one key, he may with a set that ends before that; etcd allows some of these and not others.
-/// - A permission that is granted again for the same keys is changed; etcd may keep both where another set begins with the
-///   same key.
-/// - A permission for no keys, as for a set that ends where it begins, is granted, as in 3.4; 3.5 refuses it.
-/// - A request that is too large is refused by the sum of its keys and values; etcd counts its encoded form.
+/// A differential test sends the same random traffic to both (or to 3.5, if that is installed) and finds no other
+/// difference. Requests:
+/// - A transaction that puts a key and also deletes it, by an open-ended range or in a later sibling of the nested
+///   transaction that puts it, is rejected as a duplicate key, as etcd documents; etcd itself executes it.
+/// - A range with a sort target other than the key, a limit and no sort order is sorted before the limit applies; etcd
+///   applies the limit first, so it does not return the first keys of that order. Ties are in key order; in etcd their
+///   order is arbitrary.
+/// - Transactions nest at most 16 deep.
+/// - A negative watch start revision means the next revision.
+/// - Duplicate keys in a transaction are checked last, after alarms and permissions.
+/// - During corruption, reads are rejected too; etcd keeps serving them.
+/// - A user's permission on a single key also covers a range from that key that ends before it; etcd allows only some
+///   such ranges.
+/// - Granting a permission again for the same range updates it; etcd may keep both if another range starts at the same
+///   key.
+/// - A permission on an empty range, such as one that ends where it starts, is granted, as in 3.4; 3.5 rejects it.
+/// - The request size limit applies to the sum of keys and values; etcd measures the encoded request.
 ///
-/// Answers:
-/// - A lease's keys are listed in order; etcd has none.
-/// - When another member begins to lead, a lease has what was left of it, or five minutes, or what it was granted if that is less, as in
-///   etcd with checkpoints; etcd without them renews all.
-/// - When a watch catches up, a response has up to a thousand revisions, as etcd's, but no more than some 16 MiB unless one revision
-///   has more. Its header tells the newest revision of its events, up to which the watch has reported everything; etcd tells
-///   its current one. Watches that do not lag get each revision by itself.
-/// - A request for progress is answered once all watches of the stream have reported everything, as in
-///   etcd 3.5; 3.4 answers at once. A watch from a revision that lies ahead reports no progress until then, as in etcd 3.6.
-/// - `hashKV` of a revision that is compacted is refused, as in 3.4; 3.5 still knows the numbers of some.
-/// - The answer of `alarm` has a header, as in 3.5; 3.4's has none.
-/// - `hashKV` is etcd's own number. (On a store that does not know which change of its transaction wrote a key, as one that
-///   is itself in an etcd, that is made up for keys that were not changed since the last compaction.) `hash` cannot be: etcd
-///   hashes its whole database with it, in which the members' random numbers and addresses are. Ours covers keys and history.
-/// - The errors of locks and elections have the codes of what was refused; in etcd they are all `Unknown`.
-/// - `AuthStatus` is answered, as in 3.5. The revision of users in it also counts that they were enabled, and does not count a
-///   change that left everything as it was: it is what keeps changes by different members apart.
-/// - A user without a password gets none by a change of it, as in 3.5; 3.4 keeps it, though it is of no use.
-/// - Who asks for a user without a name is told that, as in 3.4; 3.5 finds none of that name.
-/// - That a member is not removed since too few would be left is `FailedPrecondition`, as in 3.4; `Unknown` in 3.5.
-/// - Addresses of members that are none, as those without a port, are refused; etcd takes any when a member is
-///   updated, and stops when it cannot use them.
-/// - A learner whose addresses are changed stays one; etcd forgets that it is.
-/// - A snapshot names no members: who restores it names the new ones. It holds the key with which tokens are signed, and not the
-///   deletions of the very revision at which history starts, as in 3.4; those of 3.5.30 hold them.
-/// - Outside of a group, the member and the cluster are both 1, the term is always 1, and the index of the log is the
+/// Responses:
+/// - A lease's keys are listed in sorted order; in etcd they are unordered.
+/// - After a leader change, a lease keeps its remaining TTL, but gets at least five minutes or its granted TTL,
+///   whichever is less, as in etcd with lease checkpoints; without them etcd renews all leases.
+/// - When a watch catches up, a response has up to a thousand revisions, as in etcd, but at most about 16 MiB unless a
+///   single revision is larger. Its header carries the newest revision of its events, up to which the watch has
+///   delivered everything; etcd sends its current revision. Synced watches get one response per revision.
+/// - A progress request is answered once all watches of the stream have delivered everything, as in etcd 3.5; 3.4
+///   answers immediately. A watch from a future revision sends no progress notifications until then, as in etcd 3.6.
+/// - `hashKV` of a compacted revision is rejected, as in 3.4; 3.5 still has the hashes of some.
+/// - The `alarm` response has a header, as in 3.5; 3.4's has none.
+/// - `hashKV` returns the same hash as etcd. (On a store that does not know sub-revisions, such as one backed by etcd,
+///   they are synthesized for keys unchanged since the last compaction.) `hash` cannot match: etcd hashes its whole
+///   database, including the members' random IDs and URLs. Ours covers keys and history.
+/// - Lock and election errors carry the gRPC code of the underlying failure; in etcd they are all `Unknown`.
+/// - `AuthStatus` is supported, as in 3.5. Its auth revision also counts enabling authentication, and does not count
+///   no-op changes: it is what serializes changes made through different members.
+/// - Changing the password of a no-password user does not set one, as in 3.5; 3.4 stores it, to no effect.
+/// - Getting a user with an empty name fails for that reason, as in 3.4; 3.5 reports that the user is not found.
+/// - A member removal that would leave too few members fails with `FailedPrecondition`, as in 3.4; `Unknown` in 3.5.
+/// - Invalid member URLs, such as those without a port, are rejected; etcd accepts any in a member update, and stops if
+///   it cannot use them.
+/// - A learner whose URLs are updated stays a learner; etcd loses that flag.
+/// - A snapshot has no member list: the new members are specified on restore. It contains the token signing key, but
+///   not the tombstones of the compaction revision itself, as in 3.4; those of 3.5.30 contain them.
+/// - Outside a Raft group, the member ID and cluster ID are both 1, the term is always 1, and the Raft index is the
 ///   revision; members cannot be added or removed.
-/// - In a group, a member creates a watch without a start revision once it has caught up with the leader. What a change of users,
-///   roles or alarms means is known to another member a moment later.
-/// - Tokens are signed, so that every member honours them; one that is used at one member lives longer at that. JSON Web Tokens are
-///   as etcd's, but that ES512 and RSA keys under 2048 bits are not taken, EdDSA is, as in 3.6, and one of a later revision may read.
-/// - The quota counts what is in use and not the size, so deleting and compacting makes room, once the alarm is disarmed, without a
-///   defragmentation. `dbSize` can be more than the quota, since it also counts what is to be freed and the log of a group: who
-///   watches how much of the quota is left looks at `dbSizeInUse`, which never exceeds it by more than the records of users.
-/// - `status` tells the release 3.5.21, and sizes of the store's own engine.
+/// - In a group, a member creates a watch without a start revision only once it has caught up with the leader. Changes
+///   to users, roles or alarms take effect on other members a moment later.
+/// - Tokens are signed, so every member accepts them; using one extends its TTL only on that member. JWTs are as in
+///   etcd, except that ES512 and RSA keys under 2048 bits are rejected, EdDSA is supported, as in 3.6, and a token with
+///   a later auth revision may read.
+/// - The quota counts the space in use, not the database size, so deleting and compacting frees space, once the alarm
+///   is disarmed, without defragmentation. `dbSize` can exceed the quota, since it includes reclaimable space and the
+///   Raft log: to monitor the quota use `dbSizeInUse`, which never exceeds it by more than the auth records.
+/// - `status` reports version 3.5.21, and the sizes of the store's own engine.
 ///
 /// # Metrics
-/// `/metrics` has etcd's names, types and labels. A test compares them with etcd's, and lists what is missing and why: what is
-/// about bbolt, the API v2, snapshot files, the gRPC proxy, Go or how compaction is cut into steps. Those that mean something
-/// else here: a commit is a sync, so `etcd_disk_wal_fsync_duration_seconds` and `etcd_disk_backend_commit_duration_seconds` are
-/// the same; bytes of clients are those of their connections, inside of TLS. An outcome that never was has no line. Those of the
-/// disk and of other members need `ServerConfig::disk` and `ServerConfig::peers`.
+/// `/metrics` uses etcd's names, types and labels. A test compares them with etcd's, and lists what is missing and why:
+/// metrics about bbolt, the v2 API, snapshot files, the gRPC proxy, Go, or compaction batches. Some differ in meaning:
+/// a commit is one sync, so `etcd_disk_wal_fsync_duration_seconds` and `etcd_disk_backend_commit_duration_seconds` are
+/// equal; client bytes are counted per connection, inside TLS. An outcome that has never occurred has no series. Disk
+/// and peer metrics need `ServerConfig::disk` and `ServerConfig::peers`.
 ///
-/// The database's size is what it takes on the disk, without the space that is set aside for what is to come; what is in use is
-/// what is kept, with the memory that its bookkeeping takes. Between the two lies what the engine frees when more than half of
-/// the log is not needed, and `defragment` at once, while everything else goes on. The quota is that of the member that is asked,
-/// so one with less than the others raises its alarm when it is asked itself.
+/// The database size is the space on disk, excluding preallocated space; the size in use is the retained data plus its
+/// bookkeeping overhead in memory. The difference is reclaimed by the engine when more than half of the log is garbage,
+/// or immediately by `defragment`, which does not block other requests. Each member applies its own quota, so one with
+/// a smaller quota than the others raises its alarm when it serves a request itself.
 ///
 /// # JSON
-/// Under `/v3/` everything is as with etcd 3.5's gateway; a test compares the bytes with etcd's. Differences: words about JSON that makes
-/// no sense are ours; a list that comes twice is taken twice, where etcd takes the second; there are no WebSockets, no headers
-/// for scripts of other sites, and no trailers. A request may take twice as many bytes as it may over gRPC.
-/// The name in a client's certificate is nobody there, as in etcd, which like this server refuses a client that has one once users are
-/// enabled.
+/// Everything under `/v3/` behaves like etcd 3.5's gateway; a test compares the responses byte for byte. Differences:
+/// error messages for malformed JSON are our own; a repeated field that appears twice is concatenated, where etcd takes
+/// the second; there are no WebSockets, CORS headers or trailers. A request may be twice as large as over gRPC. A
+/// client certificate's Common Name does not authenticate there, as in etcd, which like this server rejects a client
+/// that has one once authentication is enabled.
 ///
-/// # Users
-/// With users enabled, more is denied than in 3.4: compaction and all of maintenance but `status` need root, leases and
-/// `status` a user, so does a transaction of nothing, what a transaction's put tells of the value before and its lease what they need by
-/// themselves, a lease's time to live with its keys the right to read them, and every
-/// list of every inner transaction is looked at. Who logs in as a user without a password is told the same as with a wrong one.
+/// # Authentication
+/// With authentication enabled, more is denied than in 3.4. Compaction and all maintenance except `status` require
+/// root. Leases, `status` and empty transactions require an authenticated user. A put in a transaction needs the same
+/// permissions for `prev_kv` and its lease as a standalone put. A lease TTL request with keys requires read permission
+/// on them. Every branch of every nested transaction is checked. Logging in as a no-password user gives the same error
+/// as a wrong password.
 #[derive(Debug, Clone)]
 pub struct EtcdServer {
     pub(super) store: Arc<dyn Store>,
@@ -210,21 +217,21 @@ pub struct EtcdServer {
 pub(super) type Answer<T> = Result<Response<T>, Status>;
 
 impl EtcdServer {
-    /// The release of etcd whose API this is, as clients are told.
+    /// The etcd version reported to clients.
     pub const RELEASE: &str = VERSION;
 
-    /// A server of `store` with the default limits.
+    /// Creates a server for `store` with the default limits.
     pub fn new(store: Arc<dyn Store>, member: Member) -> Self {
         Self::with_config(store, ServerConfig { member, ..ServerConfig::default() })
     }
 
-    /// A server of `store`.
+    /// Creates a server for `store` with the given configuration.
     pub fn with_config(store: Arc<dyn Store>, config: ServerConfig) -> Self {
         let member = Arc::new(config.member.clone());
         Self::in_group(store, Group::Alone(member), config)
     }
 
-    /// A server of a member of a group; the group knows its members, so what `config` says of this one is not looked at.
+    /// Creates a server for a member of a Raft group. The group has its own member list, so `config.member` is ignored.
     #[cfg(feature = "raft")]
     pub fn of_group(store: Arc<crate::raft::RaftStore>, config: ServerConfig) -> Self {
         Self::in_group(store.clone(), Group::Raft(store), config)
@@ -282,13 +289,14 @@ impl EtcdServer {
             .add_service(HealthServer::new(Health { shutdown: self.shutdown.clone() }))
     }
 
-    /// Serves on `listener` until `shutdown`; then watches are ended and calls that run are finished.
+    /// Serves on `listener` until `shutdown`; then closes watches and lets in-flight requests finish.
     pub async fn serve(self, listener: impl Into<Listener>, shutdown: CancellationToken) -> io::Result<()> {
         self.serve_on(listener.into(), None, shutdown).await
     }
 
-    /// The same over TLS. Each connection takes the configuration of the moment, so certificates can be replaced; it has to
-    /// offer the protocols `h2` and `http/1.1`, and decides which clients are let in.
+    /// Serves over TLS on `listener` until `shutdown`. Each connection uses the current TLS configuration, so
+    /// certificates can be rotated; it must offer the ALPN protocols `h2` and `http/1.1`, and decides which clients are
+    /// accepted.
     pub async fn serve_tls(
         self,
         listener: impl Into<Listener>,
@@ -299,6 +307,7 @@ impl EtcdServer {
     }
 
     /// Serves only `/health`, `/livez`, `/readyz`, `/metrics` and `/version`, for probes and for Prometheus, until `shutdown`.
+    #[doc(alias = "listen-metrics-urls")]
     pub async fn serve_pages(
         self,
         listener: impl Into<Listener>,
@@ -382,7 +391,7 @@ impl EtcdServer {
 }
 
 pub(super) fn mismatch() -> Status {
-    Status::internal("the store answered another operation than was asked")
+    Status::internal("store response does not match the requested operation")
 }
 
 /// For who would rather hear that there is no leader than wait for one.

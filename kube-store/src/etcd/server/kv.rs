@@ -28,7 +28,7 @@ impl EtcdServer {
     async fn op(&self, op: Op) -> Result<OpResult, Status> {
         let puts = matches!(op, Op::Put(_));
         let mut response = self.write(TxnRequest::of([op]), puts).await?;
-        response.results.pop().ok_or_else(|| Status::internal("the store answered nothing"))
+        response.results.pop().ok_or_else(|| Status::internal("store returned no result"))
     }
 }
 

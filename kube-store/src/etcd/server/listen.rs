@@ -35,13 +35,13 @@ const LINGER: Duration = Duration::from_secs(10);
 /// A connection, with or without TLS.
 pub(crate) type Connection = Tolerant<Box<dyn Io>>;
 
-/// Where connections come from.
+/// A listening socket for client connections.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Listener {
-    /// An address of this machine.
+    /// A TCP listener.
     Tcp(TcpListener),
-    /// A file of this machine, which is its owner's to remove.
+    /// A Unix domain socket listener; its owner has to remove the socket file.
     Unix(UnixListener),
 }
 
@@ -67,18 +67,18 @@ impl Listener {
         // Small answers are not worth waiting for more; a connection that refuses is gone, as reading will show.
         let _ = stream.set_nodelay(true);
         if let Some(Err(error)) = keepalive.map(|keepalive| keepalive.apply(&stream)) {
-            tracing::debug!(%error, "a connection is not probed");
+            tracing::debug!(%error, "failed to enable TCP keepalive");
         }
         Ok(Box::new(stream))
     }
 }
 
-/// When a connection is probed on which nothing comes, so that one whose client has vanished ends.
+/// Keepalive probing of idle connections, which closes those whose client has vanished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Keepalive {
-    /// How long nothing may come before that. Default 2 hours, as etcd.
+    /// Idle time before the first probe. Default 2 hours, as in etcd.
     pub idle: Duration,
-    /// How long the client may then stay silent. Default 20 seconds, as etcd.
+    /// How long the client may take to respond to probes. Default 20 seconds, as in etcd.
     pub timeout: Duration,
 }
 
@@ -138,7 +138,7 @@ async fn accept(listener: Listener, terms: Terms, sender: mpsc::Sender<io::Resul
         let stream = match listener.accept(keepalive).await {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::warn!(%error, "no connection was accepted");
+                tracing::warn!(%error, "failed to accept connection");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
@@ -202,7 +202,7 @@ async fn agree(
             Some(Tolerant::new(Box::new(stream), certified, traffic))
         }
         Ok(Err(error)) => {
-            tracing::debug!(%error, "a client did not agree on TLS");
+            tracing::debug!(%error, "TLS handshake failed");
             None
         }
         Err(_) => None,

@@ -177,7 +177,7 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
             let sent = send_snapshot(stamp, &history, &leases, &records, &sender);
             metrics.snapshots.note(begun.elapsed());
             if let Err(error) = sent {
-                tracing::warn!(%error, "a snapshot was not sent");
+                tracing::warn!(%error, "failed to send snapshot");
                 // The client may be the one that is gone.
                 let _ = sender.blocking_send(Err(Status::unavailable(format!("etcdserver: {error}"))));
             }

@@ -28,7 +28,7 @@ pub(super) async fn serve(connection: Connection, front: Front, shutdown: Cancel
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection broke");
+        tracing::debug!(%error, "HTTP connection failed");
     }
 }
 

@@ -215,7 +215,7 @@ impl Drop for Withdrawal {
         runtime.spawn(async move {
             let request = TxnRequest::of([DeleteRequest::key(key).into()]);
             if let Err(error) = store.txn(request).await {
-                tracing::warn!(%error, "a place in a queue was not given up");
+                tracing::warn!(%error, "failed to delete lock or election key");
             }
         });
     }

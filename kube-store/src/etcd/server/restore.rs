@@ -23,12 +23,13 @@ const RECORDS: [&str; 4] = ["alarm", "auth", "authRoles", "authUsers"];
 /// Bytes collected before they are committed.
 const CHUNK: usize = 4 << 20;
 
-/// Whether a snapshot has to end with its checksum.
+/// Whether a snapshot must end with its integrity hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotCheck {
-    /// It has, as `etcdctl snapshot save` writes it.
+    /// The hash is required, as `etcdctl snapshot save` writes it.
     Required,
-    /// It need not, as a database file copied out of etcd's folder.
+    /// The hash is not checked, as for a database file copied from etcd's data directory.
+    #[doc(alias = "skip-hash-check")]
     Skipped,
 }
 
@@ -77,7 +78,7 @@ fn checked_length(file: &mut File, check: SnapshotCheck) -> Result<u64> {
     let mut sum = [0; 32];
     file.read_exact(&mut sum).map_err(Error::storage)?;
     if check == SnapshotCheck::Required && hash.finalize().as_slice() != sum {
-        return Err(Error::corrupt("the snapshot's checksum is another"));
+        return Err(Error::corrupt("snapshot checksum mismatch"));
     }
     file.seek(SeekFrom::Start(0)).map_err(Error::storage)?;
     Ok(length)
@@ -129,7 +130,7 @@ pub(crate) fn fill(source: impl Read + Seek, length: u64, engine: &mut dyn Engin
     }
     let found = reader.visit(KEYS.as_bytes(), &mut |key, value| sink.add(&version(key, value)?))?;
     if !found {
-        return Err(Error::corrupt("the snapshot has no keys, not even none"));
+        return Err(Error::corrupt("snapshot has no key bucket"));
     }
     sink.commit()
 }
@@ -173,7 +174,7 @@ fn revision(key: &[u8]) -> Result<VersionKey> {
         let sub = u32::try_from(i64::from_be_bytes(*sub)).ok()?;
         (main > 0 && matches!(rest, b"" | b"t")).then_some(VersionKey { main, sub, deleted: rest == b"t" })
     };
-    parse().ok_or_else(|| Error::corrupt(format!("revision {}", key.escape_ascii())))
+    parse().ok_or_else(|| Error::corrupt(format!("invalid revision {}", key.escape_ascii())))
 }
 
 fn version(key: &[u8], value: &[u8]) -> Result<Change> {
@@ -181,7 +182,7 @@ fn version(key: &[u8], value: &[u8]) -> Result<Change> {
     let kv = pb::KeyValue::decode(value).map_err(|error| Error::corrupt(error.to_string()))?;
     let fits = !kv.key.is_empty() && (deleted || (kv.mod_revision == main && kv.version > 0));
     if !fits {
-        return Err(Error::corrupt(format!("what is at revision {main} is another")));
+        return Err(Error::corrupt(format!("inconsistent key-value at revision {main}")));
     }
     let mut kv = KeyValue {
         key: kv.key,

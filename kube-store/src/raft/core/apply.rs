@@ -103,7 +103,7 @@ impl Core {
 }
 
 fn refused() -> Error {
-    Error::Unavailable { reason: "the change of members is not possible".into() }
+    Error::Unavailable { reason: "membership change was rejected".into() }
 }
 
 /// What changes of the members mean to the `raft` crate; `None` when only names and addresses change.

@@ -141,8 +141,10 @@ impl Core {
                 self.step_frame(from, frame, state, now);
                 self.set_timeout();
             }
-            Ok((from, _)) => tracing::debug!(from, "dropped a frame of a member that does not belong here"),
-            Err(error) => tracing::warn!(%error, "dropped a frame"),
+            Ok((from, _)) => {
+                tracing::debug!(from, "dropped Raft frame from a removed member or with this member's own ID")
+            }
+            Err(error) => tracing::warn!(%error, "dropped invalid Raft frame"),
         }
     }
 
@@ -152,7 +154,7 @@ impl Core {
                 // A snapshot comes in parts, which end in such a message.
                 Ok(message) if message.get_msg_type() == MessageType::MsgSnapshot => {}
                 Ok(message) => self.step_message(from, message, now),
-                Err(error) => tracing::warn!(from, %error, "dropped a message"),
+                Err(error) => tracing::warn!(from, %error, "dropped malformed Raft message"),
             },
             Frame::Forward { term, request, command } => {
                 self.forwarded(from, term, request, command, state, now)
@@ -209,7 +211,7 @@ impl Core {
         }
         let (term, of_leader) = (message.term, is_of_leader(&message));
         if let Err(error) = self.node.step(message) {
-            tracing::debug!(from, %error, "a message was not taken");
+            tracing::debug!(from, %error, "failed to step Raft message");
         }
         self.after_message(of_leader, term);
     }
@@ -369,7 +371,7 @@ impl Core {
             }
             Refusal::Busy => Error::Unavailable { reason: "too many requests".into() },
             Refusal::NotNow => {
-                Error::Unavailable { reason: "another change of the members is under way".into() }
+                Error::Unavailable { reason: "another membership change is in progress".into() }
             }
             Refusal::Behind => Precondition::LearnerBehind.into(),
         };

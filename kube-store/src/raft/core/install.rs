@@ -165,10 +165,10 @@ impl Core {
     pub(super) fn install(&mut self, ready: &Ready, state: &mut State, batch: &mut Batch) -> Result<()> {
         let install = self.install.take().filter(|install| matches!(install.step, Step::Done));
         let Some(Arrived { applied, state: mut new }) = install.map(|install| install.arrived) else {
-            return Err(Error::corrupt("a snapshot is to be put in place that did not arrive"));
+            return Err(Error::corrupt("snapshot to install was not received"));
         };
         if applied.at.index != ready.snapshot().get_metadata().index {
-            return Err(Error::corrupt("another snapshot has arrived than is to be put in place"));
+            return Err(Error::corrupt("received snapshot does not match the one to install"));
         }
         for number in self.proposals.skip(applied.at.term) {
             let reason = "a snapshot was installed meanwhile; the request may have been done".into();

@@ -14,7 +14,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::etcd::dial::{Io, Target};
 use crate::{Error, Result};
 
-/// How a member shows itself to others and whom it believes; it can be replaced while it is used.
+/// The peer TLS client configuration (certificate and trusted CAs); it can be replaced while in use.
 pub type PeerTls = watch::Receiver<Arc<rustls::ClientConfig>>;
 
 /// How long a connection may take to be made.

@@ -10,8 +10,10 @@ use super::service::from_wire;
 use crate::raft::MemberInfo;
 use crate::{Error, Result};
 
-/// The number of a new group, and its first members with theirs. They follow from the token and the members' URLs alone, so
-/// every first member finds the same, and another token makes another group of the same members.
+/// Derives the cluster ID and the initial members' IDs of a new group. They depend only on the token and the members'
+/// URLs, so every initial member computes the same IDs, and a different token gives a different group with the same
+/// members.
+#[doc(alias("bootstrap", "initial-cluster"))]
 pub fn found(
     token: &str,
     members: impl IntoIterator<Item = (String, Vec<String>)>,
@@ -39,12 +41,12 @@ fn number(parts: &[&[u8]]) -> u64 {
     first.max(1)
 }
 
-/// Asks the members at `urls` in turn for the number of their group and for its members.
+/// Fetches the cluster ID and member list, trying the peers at `urls` in turn.
 ///
 /// # Errors
-/// [`Error::Unavailable`] when nobody answers.
+/// [`Error::Unavailable`] if no peer responds.
 pub async fn ask_for_members(urls: &[String], tls: Option<&PeerTls>) -> Result<(u64, Vec<MemberInfo>)> {
-    let mut last = Error::Unavailable { reason: "there is nobody to ask for the members".into() };
+    let mut last = Error::Unavailable { reason: "no peer URLs to fetch the member list from".into() };
     for url in urls {
         match ask(url, tls).await {
             Ok((_, members)) if members.is_empty() => {}

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::measure::{Counter, Histogram};
 
-/// What goes to other members and comes from them, for a page of metrics.
+/// Peer traffic metrics, for `/metrics`.
 #[derive(Debug, Default)]
 pub struct PeerMetrics(Mutex<BTreeMap<u64, Arc<LinkMetrics>>>);
 

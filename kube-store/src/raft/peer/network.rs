@@ -26,29 +26,29 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)
 /// How often the way to another member is measured.
 const PROBE: Duration = Duration::from_secs(5);
 
-/// What a member needs to reach others.
+/// Settings of the peer transport.
 #[derive(Debug)]
 pub struct PeerConfig {
-    /// Number of the group.
+    /// The cluster ID.
     pub cluster: u64,
-    /// This member's number.
+    /// This member's ID.
     pub id: u64,
-    /// The members known so far; a group tells of others.
+    /// The initially known members; the group supplies updates.
     pub members: Vec<MemberInfo>,
-    /// For members whose URLs begin with `https`. Default none.
+    /// The TLS configuration for `https` peer URLs. Default none.
     pub tls: Option<PeerTls>,
-    /// Frames that wait for one member, in bytes; beyond it the oldest are dropped. Default 64 MiB.
+    /// Size of the send queue per peer, in bytes; beyond it the oldest frames are dropped. Default 64 MiB.
     pub queue_bytes: usize,
 }
 
 impl PeerConfig {
-    /// Of a member, without TLS.
+    /// Creates the configuration of member `id`, without TLS.
     pub fn new(cluster: u64, id: u64, members: Vec<MemberInfo>) -> Self {
         Self { cluster, id, members, tls: None, queue_bytes: 64 << 20 }
     }
 }
 
-/// The other members as one of them reaches them over gRPC. Clones are the same network.
+/// A member's gRPC transport to its peers. Clones share it.
 #[derive(Debug, Clone)]
 pub struct PeerNetwork(Arc<Inner>);
 
@@ -76,7 +76,7 @@ enum Kind {
 }
 
 impl PeerNetwork {
-    /// The network of a member. Call it within a tokio runtime.
+    /// Creates a member's peer transport. Call it within a tokio runtime.
     pub fn new(config: PeerConfig) -> Self {
         let members = config.members.clone();
         let network = Self(Arc::new(Inner {
@@ -89,12 +89,12 @@ impl PeerNetwork {
         network
     }
 
-    /// Whom to tell when another member says that this one was removed.
+    /// Sets the inbox to notify when a peer reports that this member was removed.
     pub fn attach(&self, inbox: Inbox) {
         let _ = self.0.inbox.set(inbox);
     }
 
-    /// What goes to other members, counted.
+    /// The peer traffic metrics.
     pub fn metrics(&self) -> Arc<PeerMetrics> {
         self.0.metrics.clone()
     }
@@ -212,7 +212,7 @@ impl Sender {
             },
             Kind::Snapshots => client.snapshots(request).await,
         };
-        ended.map_or_else(|status| status, |_| Status::unavailable("the member ended the stream"))
+        ended.map_or_else(|status| status, |_| Status::unavailable("peer closed the stream"))
     }
 
     fn tell(&self, url: &str, ended: &Status, first: bool) {
@@ -222,11 +222,11 @@ impl Sender {
                 inbox.removed();
             }
         } else if matches!(ended.code(), Code::PermissionDenied | Code::FailedPrecondition) {
-            tracing::error!(member = self.to, url, reason, "a member refuses this one");
+            tracing::error!(member = self.to, url, reason, "Raft peer rejected this member");
         } else if first {
-            tracing::warn!(member = self.to, url, reason, "a member cannot be reached");
+            tracing::warn!(member = self.to, url, reason, "Raft peer is unreachable");
         } else {
-            tracing::debug!(member = self.to, url, reason, "a member cannot be reached");
+            tracing::debug!(member = self.to, url, reason, "Raft peer is unreachable");
         }
     }
 }

@@ -17,7 +17,7 @@ use super::{GROUP, MAX_BATCH, MEMBER, REMOVED};
 use crate::etcd::server::{Listener, Terms, connections};
 use crate::raft::{Inbox, MemberInfo, RaftStatus, RaftStore};
 
-/// Where other members reach one.
+/// The gRPC server that receives a member's peer traffic.
 #[derive(Debug, Clone)]
 pub struct PeerServer {
     cluster: u64,
@@ -28,20 +28,20 @@ pub struct PeerServer {
 }
 
 impl PeerServer {
-    /// Of a member.
+    /// Creates the peer server of `store`.
     pub fn new(store: &RaftStore) -> Self {
         let (inbox, status) = (store.inbox(), store.watch_status());
         let (shutdown, metrics) = (CancellationToken::new(), Arc::default());
         Self { cluster: store.cluster(), inbox, status, shutdown, metrics }
     }
 
-    /// Counts what comes where `network` counts what goes.
+    /// Records received traffic in the metrics of `network`.
     pub fn counting(self, network: &PeerNetwork) -> Self {
         Self { metrics: network.metrics(), ..self }
     }
 
-    /// Serves on `listener` until `shutdown`. With TLS, each connection takes the configuration of the moment; it has to
-    /// offer the protocol `h2`, and decides which members are let in.
+    /// Serves on `listener` until `shutdown`. With TLS, each connection uses the current configuration, which must
+    /// offer the ALPN protocol `h2` and decides which peers are accepted.
     pub async fn serve(
         mut self,
         listener: impl Into<Listener>,
@@ -64,11 +64,13 @@ impl PeerServer {
             text.and_then(|text| u64::from_str_radix(text, 16).ok())
         };
         let (Some(cluster), Some(member)) = (number(GROUP), number(MEMBER)) else {
-            return Err(Status::invalid_argument("the sender does not say who it is"));
+            return Err(Status::invalid_argument("request has no valid cluster ID or member ID"));
         };
         if cluster != self.cluster {
             let own = self.cluster;
-            return Err(Status::failed_precondition(format!("the group is {own:x}, not {cluster:x}")));
+            return Err(Status::failed_precondition(format!(
+                "cluster ID mismatch: local {own:x}, remote {cluster:x}"
+            )));
         }
         if self.status.borrow().removed.contains(&member) {
             return Err(Status::permission_denied(REMOVED));
@@ -83,7 +85,7 @@ impl PeerServer {
         loop {
             let batch = tokio::select! {
                 batch = batches.next() => batch,
-                () = self.shutdown.cancelled() => return Err(Status::unavailable("the member stops")),
+                () = self.shutdown.cancelled() => return Err(Status::unavailable("member is shutting down")),
             };
             let Some(batch) = batch else { return Ok(Response::new(pb::Taken {})) };
             let frames = batch?.frames;

@@ -16,7 +16,7 @@ use crate::{
     WatchStream,
 };
 
-/// A fault planted between a store and those who use it.
+/// A bug injected between a store and its clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Lie {
@@ -53,7 +53,7 @@ pub enum Lie {
 /// How many honest acts there are to each lie, where it is not the situation that decides.
 const HONEST: u64 = 7;
 
-/// A store with a fault planted; else it does what the store behind it does.
+/// A store wrapper that injects one bug and otherwise delegates to the inner store.
 #[derive(Debug)]
 pub struct Liar {
     inner: Arc<dyn Store>,

@@ -1,10 +1,12 @@
-//! A group of members under faults, on one thread and in virtual time: the same seed is the same run.
+//! Deterministic simulation of a Raft group with fault injection, on one thread and in virtual time: the same seed
+//! gives the same run.
 //!
-//! The members are the real ones; network, disk and clock are made up. Messages are lost, repeated, delayed, reordered,
-//! damaged and cut off in one direction or both; processes crash and stand still; what was not synced is lost or torn; syncs
-//! fail, and then the member stops; clocks run at different speeds; members are added, promoted, removed, and lose their
-//! disks. After every step the rules of Raft are checked, and at the end what clients and watchers saw. [`scenario`] lists
-//! what is planted to show that each of the rules sees something; [`exercise`] looks at any store from outside.
+//! The members are real; network, disk and clock are simulated. Messages are lost, duplicated, delayed, reordered,
+//! corrupted and partitioned in one or both directions; processes crash and pause; unsynced writes are lost or torn;
+//! syncs fail, which stops the member; clocks drift; members are added, promoted and removed, and lose their disks.
+//! Raft's invariants are checked after every step, and the histories of clients and watchers at the end. [`scenario`]
+//! lists the injected bugs that show that each invariant detects something; [`exercise`] tests any store as a black
+//! box.
 //!
 //! ```
 //! use kube_store::testing::simulation::{Mutation, Settings, run};
@@ -43,7 +45,7 @@ pub use self::rule::{Broken, Checked, Rule};
 pub use self::scenario::Scenario;
 pub use self::watched::{History, Told, Watched};
 
-/// What a run is made of.
+/// The parameters of a simulation run.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// Members at the beginning. Default 3.
@@ -56,9 +58,10 @@ pub struct Settings {
     pub duration: Duration,
     /// What clients do and what goes wrong. Default all of it.
     pub variety: Variety,
-    /// Whether leaders answer reads alone for a while; clocks differ by less than the members are told. Default no.
+    /// Whether leaders use lease-based reads; clock drift stays below the configured bound. Default false.
     pub lease_reads: bool,
-    /// Whether snapshots are frequent and of many parts, and members often crash while they put one in place. Default no.
+    /// Whether snapshots are frequent and have many chunks, and members often crash while installing one. Default
+    /// false.
     pub interrupt_snapshots: bool,
     /// Whether frames are lost and the leader of a pair is removed again and again, and nothing else goes wrong; then the others
     /// always have to agree in the end. Default no.
@@ -92,7 +95,7 @@ impl Default for Settings {
     }
 }
 
-/// A fault planted in the members or their disks, to show that the simulation finds it.
+/// A bug injected into the members or their disks, to show that the simulation detects it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
@@ -131,7 +134,7 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    /// All of them.
+    /// All mutations.
     pub const ALL: [Self; 16] = [
         Self::AckBeforePersist,
         Self::StaleRead,
@@ -157,7 +160,7 @@ impl Mutation {
     }
 }
 
-/// What happened in a run that kept all rules.
+/// Statistics of a run that upheld all invariants.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// Operations of clients.
@@ -182,7 +185,7 @@ pub struct Report {
     pub digest: u64,
 }
 
-/// A rule that was broken in a run.
+/// An invariant violation in a run.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{broken}")]
 pub struct Violation {

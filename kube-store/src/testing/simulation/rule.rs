@@ -1,6 +1,8 @@
 //! What a run is judged by.
 
-/// A rule that every run has to keep. Each has one place that looks at it, so that a planted fault shows which of them sees it.
+/// An invariant of every run. Each is checked in exactly one place, so an injected bug shows which invariant detects
+/// it.
+#[doc(alias = "Invariant")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Rule {
@@ -47,17 +49,17 @@ pub enum Rule {
     WatchContent,
 }
 
-/// A rule that was broken, and how.
+/// A violated invariant, with details.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{rule:?}: {what}")]
 pub struct Broken {
-    /// Which.
+    /// The violated invariant.
     pub rule: Rule,
-    /// How.
+    /// How it was violated.
     pub what: String,
 }
 
-/// Outcome of looking at a rule.
+/// The result of checking an invariant.
 pub type Checked<T = ()> = Result<T, Broken>;
 
 impl Rule {

@@ -1,5 +1,5 @@
-//! The bugs of etcd's record of robustness, each as a scenario: a fault of its nature is planted, and a rule sees it; without
-//! it the same seeds keep all rules.
+//! The bugs in etcd's robustness track record, each as a scenario: a bug of the same kind is injected and an invariant
+//! detects it; without it, the same seeds uphold all invariants.
 //!
 //! | scenario | etcd | what is planted | seen by |
 //! |---|---|---|---|
@@ -44,12 +44,12 @@ use crate::{MemoryStore, Store};
 /// Steps of an exercise.
 const STEPS: usize = 400;
 
-/// A fault to plant, and who has to see it.
+/// A bug to inject, and the invariants that must detect it.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
     /// In a few words.
     pub name: &'static str,
-    /// Number of the issue at etcd's, if it stands for one.
+    /// The number of the etcd issue that it models, if any.
     pub etcd: Option<u32>,
     /// Members at the beginning, for a fault in a group.
     pub members: u64,
@@ -85,7 +85,7 @@ const fn store(name: &'static str, etcd: u32, lie: Lie, seen_by: &'static [Rule]
 }
 
 impl Scenario {
-    /// All of them.
+    /// All scenarios.
     pub const ALL: &[Self] = &[
         group("crash under load", 13766, 3, Mutation::MarkerBeforeData, &[Rule::Starts, Rule::OneState]),
         group("a lone member loses a write", 14370, 1, Mutation::AckBeforeSync, LOST),

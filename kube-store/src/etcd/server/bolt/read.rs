@@ -40,7 +40,7 @@ impl<R: Read + Seek> Reader<R> {
         // The second head lies a page after the first, whatever a page is.
         let sizes = (9..=16).map(|bits| 1usize << bits);
         let heads = std::iter::once(0).chain(sizes).filter_map(|at| meta(start.get(at..)?));
-        let newest = heads.max_by_key(|meta| meta.transaction).ok_or_else(|| broken("no valid head"))?;
+        let newest = heads.max_by_key(|meta| meta.transaction).ok_or_else(|| broken("no valid meta page"))?;
         let pages = length / newest.page_size;
         Ok(Self { source, page_size: newest.page_size, pages, root: newest.root, budget: 0 })
     }
@@ -69,7 +69,7 @@ impl<R: Read + Seek> Reader<R> {
         })?;
         let Some(found) = found else { return Ok(false) };
         let mut entries = |is_bucket: bool, key: &[u8], value: &[u8]| {
-            if is_bucket { Err(broken("a bucket within a bucket")) } else { visit(key, value) }
+            if is_bucket { Err(broken("a nested bucket")) } else { visit(key, value) }
         };
         self.budget = self.pages;
         match number(&found, 0).ok_or_else(|| broken("a bucket without a root"))? {
@@ -89,9 +89,9 @@ impl<R: Read + Seek> Reader<R> {
         if depth > MAX_DEPTH {
             return Err(broken("a tree that is too deep"));
         }
-        let count = short(page, 10).ok_or_else(|| broken("a cut page"))?;
+        let count = short(page, 10).ok_or_else(|| broken("a truncated page"))?;
         for n in 0..usize::from(count) {
-            match element(page, n).ok_or_else(|| broken("a broken element"))? {
+            match element(page, n).ok_or_else(|| broken("a corrupt page element"))? {
                 Element::Child(id) => self.tree(id, depth + 1, visit)?,
                 Element::Entry { is_bucket, key, value } => visit(is_bucket, key, value)?,
             }
@@ -103,14 +103,14 @@ impl<R: Read + Seek> Reader<R> {
     fn read(&mut self, id: u64) -> Result<Vec<u8>> {
         let mut head = [0; HEAD];
         let at = id.checked_mul(self.page_size).filter(|_| id < self.pages);
-        let at = at.ok_or_else(|| broken("a page outside of the file"))?;
+        let at = at.ok_or_else(|| broken("an out-of-bounds page"))?;
         self.source.seek(SeekFrom::Start(at)).map_err(Error::storage)?;
         self.source.read_exact(&mut head).map_err(Error::storage)?;
         let pages = u64::from(word(&head, 12).unwrap_or(0)) + 1;
         if number(&head, 0) != Some(id) || pages > self.pages - id {
-            return Err(broken("a page that is another"));
+            return Err(broken("a page with a wrong ID or overflow count"));
         }
-        self.budget = self.budget.checked_sub(pages).ok_or_else(|| broken("a tree that leads in circles"))?;
+        self.budget = self.budget.checked_sub(pages).ok_or_else(|| broken("a cycle in a tree"))?;
         let mut page = head.to_vec();
         let rest = pages * self.page_size - HEAD as u64;
         self.source.by_ref().take(rest).read_to_end(&mut page).map_err(Error::storage)?;

@@ -91,7 +91,7 @@ async fn respond(streams: Streams, mut told: Pin<Box<dyn Stream<Item = Told> + S
         (Streams::None, first) => {
             // It may still have to end.
             told.for_each(|_| ready(())).await;
-            let none = || Err(Status::internal("there is no answer"));
+            let none = || Err(Status::internal("missing response message"));
             first.unwrap_or_else(none).map_or_else(|status| answer::refusal(&status), answer::message)
         }
         (_, first) => answer::messages(first, told),

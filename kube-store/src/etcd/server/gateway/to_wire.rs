@@ -143,8 +143,8 @@ impl fmt::Display for Wanted {
         let wanted = match self.0.kind {
             Kind::Bool => "a boolean",
             Kind::Int64 | Kind::Uint64 | Kind::Uint32 => "a number in its range",
-            Kind::Text => "a text",
-            Kind::Bytes => "a text in base64",
+            Kind::Text => "a string",
+            Kind::Bytes => "a base64 string",
             Kind::Enum(names) => {
                 return write!(f, "one of {} for the field {}", names.join(", "), self.0.name);
             }

@@ -53,7 +53,7 @@ impl Values {
             }
             if self.seen > self.largest {
                 return Err(Status::resource_exhausted(format!(
-                    "a request takes more than {} bytes",
+                    "request is larger than {} bytes",
                     self.largest
                 )));
             }

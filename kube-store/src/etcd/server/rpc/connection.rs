@@ -88,12 +88,12 @@ where
         while let Poll::Ready(accepted) = http.poll_accept(cx) {
             match accepted {
                 Some(Ok(_)) if calls.len() >= UNDER_WAY => {
-                    tracing::debug!("a client gives up more calls than can be ended");
+                    tracing::debug!("too many cancelled requests in flight, closing connection");
                     return Poll::Ready(());
                 }
                 Some(Ok((request, respond))) => calls.push(call(server, front, request, respond)),
                 Some(Err(error)) => {
-                    tracing::debug!(%error, "a connection broke");
+                    tracing::debug!(%error, "HTTP/2 connection failed");
                     return Poll::Ready(());
                 }
                 None => return Poll::Ready(()),
@@ -106,7 +106,7 @@ where
         if !ended {
             return match writing.poll_flush(cx) {
                 Poll::Ready(Err(error)) => {
-                    tracing::debug!(%error, "a connection broke");
+                    tracing::debug!(%error, "failed to flush HTTP/2 connection");
                     Poll::Ready(())
                 }
                 // Either it is written, or the connection says when more can be.

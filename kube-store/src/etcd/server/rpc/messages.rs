@@ -83,7 +83,7 @@ fn length(bytes: &[u8], largest: usize) -> Result<Option<usize>, Status> {
     match compressed {
         0 if length > largest => Err(too_large(length, largest)),
         0 => Ok(Some(length)),
-        _ => Err(Status::unimplemented("compressed messages are not taken")),
+        _ => Err(Status::unimplemented("compressed messages are not supported")),
     }
 }
 

@@ -15,7 +15,8 @@ use serde_json::{Map, Value, json};
 
 use self::keys::Keys;
 
-/// How tokens are signed that are JSON Web Tokens, and how long they live.
+/// The signing method, keys and TTL of JWT auth tokens.
+#[doc(alias = "JWT")]
 pub struct JsonWebTokens {
     /// The name of the way of signing.
     method: String,
@@ -23,23 +24,23 @@ pub struct JsonWebTokens {
     ttl: Duration,
 }
 
-/// Why keys cannot be used for tokens, in etcd's words where it has some.
+/// Why the JWT keys are unusable, worded as in etcd where it has an equivalent error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenKeyError {
-    /// A way of signing that is not known.
+    /// The signing method is unsupported.
     #[error("unsupported signing method: {0:?}")]
     Method(String),
     /// No key was given.
     #[error("auth: missing key data")]
     Missing,
-    /// The private key is not what the way of signing needs, or of a form that is not read.
+    /// The private key does not suit the signing method, or its format is unsupported.
     #[error("key is not a valid private key for {0}")]
     Private(String),
-    /// The public key is not what the way of signing needs, or of a form that is not read.
+    /// The public key does not suit the signing method, or its format is unsupported.
     #[error("key is not a valid public key for {0}")]
     Public(String),
-    /// The two keys do not belong together.
+    /// The public and private keys do not match.
     #[error("auth: public and private keys don't match")]
     Mismatch,
 }
@@ -53,13 +54,13 @@ pub(super) struct Named {
 }
 
 impl JsonWebTokens {
-    /// Tokens that are signed by `method`, as `RS256`: a name of RFC 7518 but `none` and `ES512`, or `EdDSA`. Keys are PEM, but for
-    /// the methods that begin with `HS`, whose one secret is the private key as it is. A private key is PKCS#8, or PKCS#1 for RSA
-    /// (2048 bits at least), or SEC 1 for elliptic curves; a public one may be in a certificate. Without a private key tokens are
-    /// only looked at, and who logs in is refused.
+    /// Configures tokens signed with `method`, such as `RS256`: any RFC 7518 algorithm except `none` and `ES512`, or
+    /// `EdDSA`. Keys are PEM, except for the `HS` methods, whose shared secret is the private key verbatim. A private
+    /// key is PKCS#8, PKCS#1 for RSA (at least 2048 bits) or SEC 1 for elliptic curves; a public key may be given as a
+    /// certificate. Without a private key, tokens are only verified and logins are rejected.
     ///
     /// # Errors
-    /// The keys cannot be used so.
+    /// The keys are unusable with this method.
     pub fn new(
         method: &str,
         private: Option<&[u8]>,
