@@ -8,13 +8,14 @@ use crate::functions::{Answer, Function};
 use crate::value::Value;
 use crate::{Failure, Text};
 
-/// Whether somebody may do something. Empty texts stand for what was not said.
+/// An authorization check: whether a user may perform a verb. Unset attributes are empty strings.
+#[doc(alias("AuthorizationCheck", "Attributes"))]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Question {
-    /// Namespace and name of the service account that is asked about; `None` for whoever makes the request.
+    /// Namespace and name of the service account to check; `None` for the requesting user.
     pub service_account: Option<(String, String)>,
-    /// A path that is no resource. If it is set, only it and the verb count.
+    /// A non-resource path. If it is set, only it and the verb are used.
     pub path: String,
     /// The API group.
     pub group: String,
@@ -30,37 +31,38 @@ pub struct Question {
     pub field_selector: String,
     /// A label selector.
     pub label_selector: String,
-    /// What is to be done.
+    /// The verb.
     pub verb: String,
 }
 
-/// The answer to a [`Question`].
+/// The authorization decision for a [`Question`].
+#[doc(alias = "Decision")]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Ruling {
-    /// Whether it may be done.
+    /// Whether the request is allowed.
     pub allowed: bool,
-    /// Why, in words; may be empty.
+    /// The authorizer's reason; may be empty.
     pub reason: String,
-    /// What went wrong while that was found out, if anything.
+    /// The authorizer's error, if any.
     pub error: Option<String>,
 }
 
 impl Ruling {
-    /// The answer with its reason.
+    /// Creates a decision with its reason.
     #[must_use]
     pub fn new(allowed: bool, reason: impl Into<String>) -> Self {
         Self { allowed, reason: reason.into(), error: None }
     }
 }
 
-/// The answers that are known.
+/// The known authorization decisions.
 pub type Rulings = HashMap<Question, Arc<Ruling>>;
 
-/// How much of a question has been said.
+/// How far an authorization check has been built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// Who it is about.
+    /// The principal.
     Whom,
     /// A path.
     Path,

@@ -8,7 +8,7 @@ use crate::error::{CompileError, Fault};
 use crate::parser::{MAX_DEPTH, parse};
 use crate::types::Type;
 
-/// The variables that expressions may use, each with its type, and what they are made of.
+/// A CEL environment: the variables that expressions may use, with their types and definitions.
 #[derive(Debug, Clone, Default)]
 pub struct Environment {
     pub(crate) variables: Vec<(Arc<str>, Type)>,
@@ -25,7 +25,7 @@ pub(crate) struct Definition {
     pub(crate) program: Result<Program, Arc<CompileError>>,
 }
 
-/// An expression that is ready to be evaluated.
+/// A compiled CEL expression.
 #[derive(Debug, Clone)]
 pub struct Program {
     pub(crate) expr: Expr,
@@ -40,7 +40,7 @@ pub struct Program {
 }
 
 impl Environment {
-    /// No variables.
+    /// Creates an environment without variables.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -53,16 +53,16 @@ impl Environment {
         self
     }
 
-    /// Lets expressions make structures: `Object{…}`, `Object.spec{…}` and `JSONPatch{…}`.
+    /// Enables object construction in expressions: `Object{…}`, `Object.spec{…}` and `JSONPatch{…}`.
     #[must_use]
     pub fn with_patches(self) -> Self {
         Self { patches: true, ..self }
     }
 
-    /// Reads an expression without looking at types.
+    /// Parses an expression without type checking.
     ///
     /// # Errors
-    /// When it is not well-formed or speaks of what there is not.
+    /// On a syntax error or an undeclared reference.
     pub fn parse(&self, text: &str) -> Result<Program, CompileError> {
         let parsed = parse(text, self).map_err(|fault| CompileError::new(text, vec![fault]))?;
         let uses = parsed.variables.iter().filter_map(|place| self.variables.get(*place));
@@ -90,10 +90,10 @@ impl Environment {
         (needs, deepest)
     }
 
-    /// Reads an expression, checks its types as far as they are known and estimates its cost.
+    /// Parses an expression, type-checks it as far as types are known, and estimates its cost.
     ///
     /// # Errors
-    /// Everything that is wrong, each with its place.
+    /// All errors, each with its position.
     pub fn compile(&self, text: &str) -> Result<Program, CompileError> {
         let mut program = self.parse(text)?;
         let (of, cost) = check(&program.expr, self).map_err(|faults| CompileError::new(text, faults))?;
@@ -101,10 +101,11 @@ impl Environment {
         Ok(program)
     }
 
-    /// Compiles an expression that later ones can use as `variables.NAME`. One that is wrong can be used too, and has no value.
+    /// Compiles an expression that later ones can use as `variables.NAME` (variable composition). One that fails to
+    /// compile can still be referenced, but has no value.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The compile error.
     pub fn define(&mut self, name: &str, text: &str) -> Result<(), Arc<CompileError>> {
         let program = self.compile(text).map_err(Arc::new);
         let of = program.as_ref().map_or_else(|_| Type::dynamic(), |program| program.of.clone());
@@ -120,13 +121,14 @@ impl Environment {
 }
 
 impl Program {
-    /// The type of its value; [dynamic](Type::dynamic) if it was not checked.
+    /// The result type; [dynamic](Type::dynamic) if the expression was not type-checked.
     #[must_use]
     pub fn result(&self) -> &Type {
         &self.of
     }
 
-    /// What it may cost at most, as upstream estimates it.
+    /// The estimated worst-case cost, as upstream computes it.
+    #[doc(alias = "estimated_cost")]
     #[must_use]
     pub fn most_cost(&self) -> u64 {
         self.cost

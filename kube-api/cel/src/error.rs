@@ -4,18 +4,20 @@ use std::fmt;
 
 use crate::authorizer::Question;
 
-/// Why an evaluation has no value.
+/// A CEL evaluation error.
+#[doc(alias = "EvalError")]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Failure {
-    /// The expression makes no sense for the data; in CEL's words.
+    /// A runtime error, with CEL's message.
     #[error("{0}")]
     Error(String),
-    /// The budget is used up.
+    /// The cost limit was exceeded.
+    #[doc(alias = "CostLimitExceeded")]
     #[error("operation cancelled: actual cost limit exceeded")]
     TooDear,
-    /// The expression asks for a right that nobody has decided on yet: evaluate again with the answer.
-    #[error("an authorization check has not been answered")]
+    /// The expression needs an authorization decision that is not known yet: evaluate again with the decision.
+    #[error("an authorization check has no decision yet")]
     Unanswered(Box<Question>),
 }
 
@@ -32,7 +34,7 @@ pub(crate) struct Fault {
     pub(crate) message: String,
 }
 
-/// Why an expression cannot be used. Its text names the places, as upstream's does.
+/// A CEL compile error. Its message includes source positions, as upstream's does.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CompileError {
     source: String,
@@ -50,7 +52,7 @@ impl CompileError {
         Self { source: source.to_owned(), faults }
     }
 
-    /// The first thing that is wrong, without its place.
+    /// The first error, without its position.
     #[must_use]
     pub fn message(&self) -> &str {
         self.faults.first().map_or("", |fault| fault.message.as_str())

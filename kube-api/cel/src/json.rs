@@ -16,7 +16,7 @@ pub struct Items<'d> {
     pub(crate) of: Option<&'d Type>,
 }
 
-/// A map or an object, likewise.
+/// A map or an object, and the type that its schema gives it, if there is one.
 #[derive(Debug, Clone, Copy)]
 pub struct Fields<'d> {
     pub(crate) map: &'d Map<String, Json>,
@@ -24,13 +24,13 @@ pub struct Fields<'d> {
 }
 
 impl<'d> Value<'d> {
-    /// What a JSON value is without a schema.
+    /// Wraps a JSON value without a schema.
     #[must_use]
     pub fn json(json: &'d Json) -> Self {
         Self::read(json, None)
     }
 
-    /// What a JSON value is by its schema.
+    /// Wraps a JSON value with the type from its schema.
     #[must_use]
     pub fn typed(json: &'d Json, of: &'d Type) -> Self {
         Self::read(json, Some(of))

@@ -5,7 +5,7 @@ use crate::environment::{Environment, Program};
 use crate::value::Value;
 
 impl Environment {
-    /// Whether an expression of this environment looks at a field of a variable, or at whether it is there, by the field's name.
+    /// Whether a program of this environment selects the named field of a variable, or tests for its presence.
     #[must_use]
     pub fn looks_at(&self, program: &Program, variable: &str, field: &str) -> bool {
         let is_variable = |expr: &Expr| {

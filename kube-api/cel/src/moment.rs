@@ -13,9 +13,9 @@ const RANGE: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 /// The time zones come with the program, so that what an expression says depends on nothing but the device.
 static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
-/// A point in time, and how far from UTC, in seconds, the place is where it was written down.
+/// A timestamp with the UTC offset, in seconds, that it was written with.
 ///
-/// It is not a [`Timestamp`], because that ends some hours before the year 9999 does.
+/// It is not a [`Timestamp`], because that type's range ends some hours before the end of the year 9999.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment {
     seconds: i64,

@@ -37,7 +37,7 @@ const RESERVED: [&str; 21] = [
 /// Objects in objects are looked at to this depth.
 const MAX_DEPTH: usize = 64;
 
-/// The name that expressions use for a field of an object with known fields; `None` if they cannot.
+/// Escapes a property name for use in expressions; `None` if it is not accessible from CEL.
 #[must_use]
 pub fn escape(name: &str) -> Option<Cow<'_, str>> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
@@ -61,14 +61,14 @@ pub fn escape(name: &str) -> Option<Cow<'_, str>> {
 type Sized = (Type, u64);
 
 impl Type {
-    /// The type of what a structural schema describes; `None` if expressions cannot see it. That of a whole resource has some fields that
-    /// need not be declared.
+    /// The CEL type of a structural schema; `None` if it is not accessible from CEL. The type of a whole resource has
+    /// some implicit fields.
     #[must_use]
     pub fn of_schema(schema: &Json, resource: bool) -> Option<Self> {
         sized(schema, resource, "object", 0).map(|(of, _)| of)
     }
 
-    /// How often what a schema describes can occur in one request, wherever it is.
+    /// The maximum cardinality of a schema: how often its value can occur in one request, at any position.
     #[must_use]
     pub fn most_in_a_request(schema: &Json, resource: bool) -> u64 {
         MAX_REQUEST / sized(schema, resource, "object", 0).map_or(1, |(_, least)| least + 1)

@@ -9,8 +9,9 @@ use crate::error::Failure;
 use crate::evaluate::Run;
 use crate::value::Value;
 
-/// The values that expressions are evaluated with. What the environment defines is evaluated when it is first needed, and then known to
-/// all expressions that follow.
+/// The variable bindings for evaluation. The environment's defined variables are evaluated lazily and cached for later
+/// expressions.
+#[doc(alias = "Activation")]
 #[derive(Debug)]
 pub struct Scope<'d> {
     pub(crate) environment: &'d Environment,
@@ -20,14 +21,14 @@ pub struct Scope<'d> {
 }
 
 impl<'d> Scope<'d> {
-    /// The values of the environment's variables, in the order of their declaration.
+    /// Binds the environment's variables to `values`, in declaration order.
     #[must_use]
     pub fn new(environment: &'d Environment, values: Vec<Value<'d>>) -> Self {
         let defined = vec![None; environment.definitions.len()];
         Self { environment, values, defined, rulings: None }
     }
 
-    /// Answers what the expressions ask the authorizer.
+    /// Provides the decisions for the expressions' authorizer checks.
     #[must_use]
     pub fn with_rulings(self, rulings: &'d Rulings) -> Self {
         Self { rulings: Some(rulings), ..self }
@@ -37,8 +38,8 @@ impl<'d> Scope<'d> {
         self.rulings?.get(question).cloned()
     }
 
-    /// The value of an expression. What that costs is taken from `budget`, and never more than [`MAX_COST`]; a budget of 0 afterwards says
-    /// that it was the budget that ended.
+    /// Evaluates a program. Its cost, at most [`MAX_COST`], is deducted from `budget`; a budget of 0 afterwards means
+    /// that the budget was exhausted.
     ///
     /// # Errors
     /// See [`Failure`].

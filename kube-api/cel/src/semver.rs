@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-/// A version. What stands behind a `+` does not count.
+/// A semantic version. Build metadata after `+` is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Version {
     pub(crate) numbers: [u64; 3],

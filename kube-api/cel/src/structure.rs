@@ -5,7 +5,7 @@ use serde_json::{Map, Number, Value as Json};
 use crate::Value;
 use crate::json::{Fields, Items};
 
-/// A structure of a type with its fields.
+/// A typed struct with its fields.
 #[derive(Debug)]
 pub struct Struct<'d> {
     pub(crate) name: std::sync::Arc<str>,
@@ -13,10 +13,10 @@ pub struct Struct<'d> {
 }
 
 impl Value<'_> {
-    /// The value as JSON.
+    /// Converts the value to JSON.
     ///
     /// # Errors
-    /// The reason, when there is no JSON for it.
+    /// If the value has no JSON representation.
     pub fn to_json(&self) -> Result<Json, String> {
         Ok(match self {
             Self::Null | Self::Optional(None) => Json::Null,
@@ -43,7 +43,7 @@ impl Value<'_> {
         })
     }
 
-    /// The name of the structure, if it is one.
+    /// The struct's type name, if the value is a struct.
     #[must_use]
     pub fn structure(&self) -> Option<&str> {
         match self {

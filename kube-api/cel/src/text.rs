@@ -4,12 +4,13 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// A text of the data that an expression is about, or one that came up while it was evaluated.
+/// A CEL string, borrowed from the input or created during evaluation.
+#[doc(alias = "String")]
 #[derive(Debug, Clone)]
 pub enum Text<'d> {
-    /// It lies in the data.
+    /// Borrowed from the input.
     Borrowed(&'d str),
-    /// It is new.
+    /// Created during evaluation.
     Shared(Arc<str>),
 }
 

@@ -84,31 +84,33 @@ impl Type {
         Self { most, ..self }
     }
 
-    /// Any type: nothing is checked before the expression is evaluated.
+    /// CEL's `dyn`: any type, checked only at evaluation.
+    #[doc(alias = "dyn")]
     #[must_use]
     pub fn dynamic() -> Self {
         Self::new(Kind::Dyn)
     }
 
-    /// Texts.
+    /// CEL's `string`.
+    #[doc(alias = "string")]
     #[must_use]
     pub fn text() -> Self {
         Self::new(Kind::Text)
     }
 
-    /// Whole numbers.
+    /// CEL's `int`.
     #[must_use]
     pub fn int() -> Self {
         Self::new(Kind::Int)
     }
 
-    /// Truth.
+    /// CEL's `bool`.
     #[must_use]
     pub fn bool() -> Self {
         Self::new(Kind::Bool)
     }
 
-    /// Points in time.
+    /// CEL's timestamp type.
     #[must_use]
     pub fn timestamp() -> Self {
         Self::new(Kind::Timestamp)
@@ -120,13 +122,14 @@ impl Type {
         Self::new(Kind::List(Arc::new(of), Merge::Atomic))
     }
 
-    /// Maps from texts to values of one type. No schema can limit the length of keys, so estimates count them as empty, as upstream's do.
+    /// Maps from strings to values of one type. No schema can limit the length of keys, so cost estimates count them as
+    /// empty, as upstream's do.
     #[must_use]
     pub fn map(of: Self) -> Self {
         Self::new(Kind::Map(Arc::new([Self::text().at_most(0), of])))
     }
 
-    /// Values that may be absent.
+    /// CEL's optional type.
     #[must_use]
     pub fn optional(of: Self) -> Self {
         Self::new(Kind::Optional(Arc::new(of)))
@@ -146,25 +149,25 @@ impl Type {
         Self::new(Kind::Named(crate::signatures::AUTHORIZER))
     }
 
-    /// The authorizer with a question about a resource that is complete but for the verb.
+    /// The type of an authorizer resource check that lacks only the verb.
     #[must_use]
     pub fn resource_check() -> Self {
         Self::new(Kind::Named(crate::signatures::RESOURCE))
     }
 
-    /// Whether it is that of truth.
+    /// Whether this is `bool`.
     #[must_use]
     pub fn is_bool(&self) -> bool {
         matches!(self.kind, Kind::Bool)
     }
 
-    /// Whether it is that of texts.
+    /// Whether this is `string`.
     #[must_use]
     pub fn is_text(&self) -> bool {
         matches!(self.kind, Kind::Text)
     }
 
-    /// Whether nothing is known of it.
+    /// Whether this is `dyn`.
     #[must_use]
     pub fn is_dynamic(&self) -> bool {
         matches!(self.kind, Kind::Dyn | Kind::Error)

@@ -21,80 +21,81 @@ use crate::url::Url;
 pub(crate) const DURATION: &str = "google.protobuf.Duration";
 pub(crate) const TIMESTAMP: &str = "google.protobuf.Timestamp";
 
-/// A value of an expression or of its evaluation. What lies in the data of the caller is looked up there.
+/// A CEL value. Values from the caller's input are borrowed, not copied.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Value<'d> {
-    /// Nothing.
+    /// `null`.
     Null,
-    /// Truth.
+    /// A `bool`.
     Bool(bool),
-    /// A whole number.
+    /// An `int`.
     Int(i64),
-    /// A whole number that is not negative.
+    /// A `uint`.
     Uint(u64),
     /// A floating-point number.
     Double(f64),
-    /// A text.
+    /// A `string`.
+    #[doc(alias = "String")]
     Text(Text<'d>),
     /// Bytes.
     Bytes(Arc<[u8]>),
-    /// A span of time in thousand-millionths of a second.
+    /// A duration in nanoseconds.
     Duration(i64),
-    /// A point in time.
+    /// A timestamp.
     Timestamp(Moment),
     /// A type, by its name.
     Type(&'static str),
-    /// A list that came up in the evaluation.
+    /// A list created during evaluation.
     List(Arc<Vec<Value<'d>>>),
-    /// A map that came up in the evaluation.
+    /// A map created during evaluation.
     Map(Arc<Vec<(Value<'d>, Value<'d>)>>),
     /// A list in JSON.
     Items(Items<'d>),
     /// A map or an object in JSON.
     Fields(Fields<'d>),
-    /// An amount in thousand-millionths.
+    /// A resource quantity in units of 10⁻⁹.
     Quantity(i128),
     /// A semantic version.
     Version(Arc<Version>),
     /// An IP address.
     Ip(IpAddr),
-    /// A range of IP addresses.
+    /// A CIDR.
     Cidr(IpNet),
     /// A URL.
     Url(Arc<Url>),
-    /// A format of texts.
+    /// A named string format.
     Format(NamedFormat),
-    /// A regular expression that stands in the expression, compiled.
+    /// A precompiled regular expression literal.
     Pattern(Arc<Regex>),
-    /// A value that may be absent.
+    /// An optional value.
     Optional(Option<Arc<Value<'d>>>),
-    /// A place in an object of the caller's.
+    /// A position in a caller-provided object.
     Foreign(&'d dyn Foreign, Place),
-    /// A question about rights, as far as it has been asked.
+    /// A partly built authorization check.
     Authorizer(Arc<Question>, Stage),
-    /// The answer to one.
+    /// An authorization decision.
     Decision(Arc<Ruling>),
-    /// A structure that the expression makes.
+    /// A struct constructed by the expression.
     Struct(Arc<Struct<'d>>),
 }
 
-/// An object that is no JSON and is looked up where it is.
+/// A caller-provided object that is not JSON and is accessed in place.
 pub trait Foreign: Debug + Send + Sync {
-    /// The name of the type of a place in it.
+    /// The type name of the value at `place`.
     fn type_name(&self, place: &Place) -> &'static str;
 
-    /// What stands under a key there.
+    /// Looks up `key` at `place`.
     ///
     /// # Errors
-    /// The reason, when that has no value.
+    /// The reason, if the entry has no value.
     fn get(&self, place: &Place, key: &str) -> Result<Option<Value<'_>>, String>;
 
-    /// All keys there; `None` if it is no map.
+    /// The keys at `place`; `None` if it is not a map.
     fn keys(&self, place: &Place) -> Option<Vec<Arc<str>>>;
 }
 
-/// A place in an object; what the numbers and names mean is the object's own business.
+/// A position in a [`Foreign`] object, which defines the meaning of the fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Place {
     /// Which part of it.
@@ -104,15 +105,15 @@ pub struct Place {
 }
 
 impl<'d> Value<'d> {
-    /// A new text.
+    /// Creates a string value.
     pub fn text(text: impl Into<Arc<str>>) -> Self {
         Self::Text(Text::Shared(text.into()))
     }
 
-    /// A semantic version.
+    /// Parses a semantic version.
     ///
     /// # Errors
-    /// The reason, when the text is none.
+    /// If the string is not a semantic version.
     pub fn version(text: &str) -> Result<Self, String> {
         match Version::parse(text) {
             Ok(version) => Ok(Self::Version(Arc::new(version))),
@@ -126,7 +127,7 @@ impl<'d> Value<'d> {
         Self::Authorizer(Arc::default(), Stage::Whom)
     }
 
-    /// The authorizer with a question about a resource that is complete but for the verb.
+    /// An authorizer resource check that lacks only the verb.
     #[must_use]
     pub fn resource_check(question: Question) -> Self {
         Self::Authorizer(Arc::new(question), Stage::Resource)
