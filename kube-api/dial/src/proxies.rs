@@ -16,10 +16,10 @@ const LOCAL_NAMES: &str = "localhost,.svc,.svc.cluster.local,.pod.cluster.local"
 /// A variable's proxy, or why it is none.
 type Setting = Option<Result<Proxy, String>>;
 
-/// The proxies of a process. The default has none.
+/// A process's proxy configuration. The default has no proxies.
 ///
-/// Whatever `NO_PROXY` says, these are reached directly: `localhost`, the machine's own addresses, names below `.svc`, and the
-/// [cluster's networks](Self::set_cluster_networks). Clones share the latter.
+/// Regardless of `NO_PROXY`, these are reached directly: `localhost`, the machine's own addresses, names under `.svc`,
+/// and the [cluster's networks](Self::set_cluster_networks). Clones share the latter.
 #[derive(Debug, Clone, Default)]
 pub struct Proxies {
     http: Setting,
@@ -29,8 +29,9 @@ pub struct Proxies {
 }
 
 impl Proxies {
-    /// Reads `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, each else in lower case, through `variable`. A value that is no proxy's URL fails
-    /// the connections that would use it, and no others.
+    /// Reads `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` through `variable`, falling back to the lower-case names. An
+    /// invalid proxy URL fails only the connections that would use it.
+    #[doc(alias = "from_env")]
     pub fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
         let read = |name: &str| {
             let set = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
@@ -41,7 +42,7 @@ impl Proxies {
         Self { http: proxy("HTTP_PROXY"), https: proxy("HTTPS_PROXY"), no_proxy, cluster: Arc::default() }
     }
 
-    /// Replaces the addresses of nodes, pods and Services, which are reached directly.
+    /// Replaces the node, pod and Service CIDRs, which bypass the proxy.
     pub fn set_cluster_networks(&self, networks: impl IntoIterator<Item = IpNet>) {
         *self.cluster.write() = networks.into_iter().collect();
     }
@@ -49,7 +50,7 @@ impl Proxies {
     /// The proxy for `https://host:port`; `None` to connect directly.
     ///
     /// # Errors
-    /// If `HTTPS_PROXY` applies and is no proxy's URL.
+    /// If `HTTPS_PROXY` applies and is not a valid proxy URL.
     pub fn for_https(&self, host: &str, port: u16) -> io::Result<Option<&Proxy>> {
         self.select(&self.https, host, port)
     }
@@ -57,7 +58,7 @@ impl Proxies {
     /// The proxy for `http://host:port`; `None` to connect directly.
     ///
     /// # Errors
-    /// If `HTTP_PROXY` applies and is no proxy's URL.
+    /// If `HTTP_PROXY` applies and is not a valid proxy URL.
     pub fn for_http(&self, host: &str, port: u16) -> io::Result<Option<&Proxy>> {
         self.select(&self.http, host, port)
     }

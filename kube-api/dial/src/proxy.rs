@@ -50,10 +50,11 @@ impl Proxy {
         Ok(Self { scheme, host: host.to_owned(), port, credentials })
     }
 
-    /// A connection to `host:port` through the proxy, which resolves the name. It has no deadline of its own.
+    /// Opens a tunnel to `host:port` through the proxy (`CONNECT` or SOCKS5), which resolves the name. It has no
+    /// timeout.
     ///
     /// # Errors
-    /// If the proxy cannot be reached, or refuses; the text names the proxy.
+    /// If the proxy is unreachable or refuses; the error names the proxy.
     pub async fn tunnel(&self, host: &str, port: u16) -> io::Result<Stream> {
         let host = host.trim_matches(['[', ']']);
         let tunnel = async {
@@ -128,7 +129,7 @@ async fn status(stream: &mut Stream) -> io::Result<http::StatusCode> {
     }
     let code = head.get(9..12).filter(|_| head.starts_with(b"HTTP/1.") && head.len() < MAX_HEAD);
     let status = code.and_then(|code| http::StatusCode::from_bytes(code).ok());
-    status.ok_or_else(|| io::Error::other("the answer to CONNECT is not HTTP"))
+    status.ok_or_else(|| io::Error::other("the response to CONNECT is not HTTP"))
 }
 
 impl fmt::Display for Proxy {

@@ -24,20 +24,21 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// A direct TCP connection. It has no deadline of its own.
+    /// Opens a direct TCP connection. It has no timeout.
     ///
     /// # Errors
-    /// If the name is not found, or none of its addresses answers.
+    /// If the name does not resolve, or no address accepts the connection.
     pub async fn connect(host: &str, port: u16) -> io::Result<Self> {
         let stream = TcpStream::connect((host.trim_matches(['[', ']']), port)).await?;
         stream.set_nodelay(true)?;
         Ok(Self { io: Box::new(stream), is_forwarding: false })
     }
 
-    /// TLS with the server `host` over this connection.
+    /// Performs a TLS handshake with the server `host` over this connection.
     ///
     /// # Errors
     /// If the handshake fails.
+    #[doc(alias = "tls")]
     pub async fn secure(self, host: &str, config: Arc<ClientConfig>) -> io::Result<Self> {
         let name =
             ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;

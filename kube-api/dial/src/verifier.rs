@@ -12,10 +12,11 @@ use rustls::{
     SignatureScheme,
 };
 
-/// Verifies servers as Go does: a certificate is good if a trusted CA has signed it, or if it is itself among the trusted ones.
+/// Verifies server certificates as Go does: a certificate is accepted if a trusted CA signed it, or if it is itself in
+/// the trust store.
 ///
-/// rustls alone refuses the second kind when it says `CA:TRUE`, as what `openssl req -x509` makes does. Name, dates, extended key usage and
-/// the handshake's signature are checked for both kinds.
+/// rustls alone rejects the second kind if it has `CA:TRUE`, as the output of `openssl req -x509` does. Name, validity
+/// period, extended key usage and the handshake signature are checked for both kinds.
 #[derive(Debug)]
 pub struct Verifier {
     /// `None` believes everybody.
@@ -36,12 +37,12 @@ impl Verifier {
         Self::new(rustls_native_certs::load_native_certs().certs.into_iter().chain(more))
     }
 
-    /// Takes any certificate whose key the server has, as `InsecureSkipVerify` does.
+    /// Accepts any certificate whose private key the server holds, like `InsecureSkipVerify`.
     pub fn insecure() -> Self {
         Self { trusted: None, algorithms: ring::default_provider().signature_verification_algorithms }
     }
 
-    /// A client's configuration with this verifier, which lacks only the client's own certificate.
+    /// A rustls client config builder with this verifier, which lacks only client authentication.
     ///
     /// # Errors
     /// If rustls was built without a usable version of TLS.

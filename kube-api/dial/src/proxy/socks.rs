@@ -60,6 +60,7 @@ async fn exchange<const N: usize>(stream: &mut Stream, request: &[u8]) -> io::Re
 
 /// The bytes behind their number.
 fn counted(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let length = u8::try_from(bytes.len()).map_err(|_| io::Error::other("too long for SOCKS5"))?;
+    let length = u8::try_from(bytes.len())
+        .map_err(|_| io::Error::other("host name or credential too long for SOCKS5"))?;
     Ok([&[length], bytes].concat())
 }
