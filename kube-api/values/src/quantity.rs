@@ -49,7 +49,7 @@ impl Quantity {
         self.nanos
     }
 
-    /// The value in thousandths, rounded up: what CPU is counted in.
+    /// The value in milli-units, rounded up, as used for CPU.
     pub fn millis(self) -> i64 {
         saturate(div_up(self.nanos, NANO / 1000))
     }
@@ -59,13 +59,13 @@ impl Quantity {
         saturate(div_up(self.nanos, NANO))
     }
 
-    /// Nothing, written as this is.
+    /// Zero, in this quantity's format.
     #[must_use]
     pub fn zero(self) -> Self {
         self.with_nanos(0)
     }
 
-    /// Another value, written as this is.
+    /// A new value in this quantity's format.
     #[must_use]
     pub fn with_nanos(self, nanos: i128) -> Self {
         Self { nanos, ..self }

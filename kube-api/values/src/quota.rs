@@ -1,4 +1,4 @@
-//! What an object takes from a `ResourceQuota`, and whether a quota is about it.
+//! `ResourceQuota` usage of an object, and quota scope matching.
 
 mod scope;
 #[cfg(test)]
@@ -18,12 +18,12 @@ const COUNTED: [&str; 4] = ["configmaps", "replicationcontrollers", "resourcequo
 /// The most devices that a request for all of them gets.
 const ALL_DEVICES: i64 = 32;
 
-/// The name under which a quota counts the objects of a kind.
+/// The quota resource name for the object count of a kind.
 pub fn count(group: &str, plural: &str) -> String {
     if group.is_empty() { format!("count/{plural}") } else { format!("count/{plural}.{group}") }
 }
 
-/// Group and plural of the kind that takes from what a quota calls by this name.
+/// The group and plural of the resource that is charged to this quota resource name.
 pub fn kind_of(name: &str) -> (&str, &str) {
     if let Some(counted) = name.strip_prefix("count/") {
         let (plural, group) = counted.split_once('.').unwrap_or((counted, ""));
@@ -39,7 +39,7 @@ pub fn kind_of(name: &str) -> (&str, &str) {
     }
 }
 
-/// All that an object takes. A pod that has ended only counts as an object.
+/// An object's quota usage. A terminated pod is charged only to the object count.
 pub fn usage(group: &str, plural: &str, object: &Value) -> Amounts {
     let one = Quantity::from(1);
     let mut usage = Amounts::from([(count(group, plural), one)]);

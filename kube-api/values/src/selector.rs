@@ -1,4 +1,4 @@
-//! Requirements of selectors.
+//! Selector requirements.
 
 /// Whether a label or field, or its absence, meets a requirement. An unknown operator is met by nothing.
 ///

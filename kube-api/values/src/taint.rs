@@ -1,6 +1,7 @@
 //! Taints and tolerations.
 
-/// Whether a toleration with this operator is for a taint. Each is given as key, value and effect; absent is the same as empty.
+/// Whether a toleration with this operator tolerates a taint. Each is given as key, value and effect; absent equals
+/// empty.
 ///
 /// ```
 /// use kube_api_values::taint::tolerates;

@@ -1,4 +1,4 @@
-//! What a pod asks for, and what its containers have together.
+//! The total resource requests and limits of a pod and of its containers.
 
 mod sum;
 
@@ -10,21 +10,22 @@ use crate::quantity::Quantity;
 
 pub use sum::{Need, Sum};
 
-/// Resources by name.
+/// Quantities by resource name.
+#[doc(alias = "ResourceList")]
 pub type Amounts = BTreeMap<String, Quantity>;
 
-/// The amounts that a field of an object lists.
+/// Parses a resource list.
 pub fn amounts(list: &Value) -> Amounts {
     let parse = |(name, amount): (&String, &Value)| Some((name.clone(), amount.as_str()?.parse().ok()?));
     list.as_object().into_iter().flatten().filter_map(parse).collect()
 }
 
-/// Whether a whole pod can have it, to be shared by its containers.
+/// Whether the resource can be set at pod level, shared by the pod's containers.
 pub fn is_shared(name: &str) -> bool {
     matches!(name, "cpu" | "memory") || name.starts_with("hugepages-")
 }
 
-/// The sum over the containers of a pod, where those that run first count only as far as they need more.
+/// The total over a pod's containers; init containers count only where they need more.
 pub fn of_containers(spec: &Value, field: &str) -> Amounts {
     containers(spec, |container| amounts(&container["resources"][field]))
 }
@@ -46,12 +47,13 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The same of a whole pod: what it says for all of its containers counts more than what they say, and its overhead comes on top.
+/// The total of a pod: pod-level resources take precedence over the containers' total, and the pod's overhead is added.
 pub fn of_pod(spec: &Value, field: &str) -> Amounts {
     whole(spec, field, of_containers(spec, field))
 }
 
-/// The same of a pod with its status: what a resize takes away counts until the node has taken it, and what no node can give does not.
+/// The total of a pod during an in-place resize, using its status: a decrease counts only once the kubelet has applied
+/// it, and an infeasible resize does not count.
 pub fn held(pod: &Value, field: &str) -> Amounts {
     let status = &pod["status"];
     let is_infeasible =

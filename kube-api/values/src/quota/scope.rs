@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 
-/// Whether an object counts for the quota of this `spec`: all of its scopes have to fit. A scope that says nothing about the object's kind
-/// does not.
+/// Whether an object matches all scopes of the quota with this `spec`. A scope that does not apply to the object's kind
+/// does not match.
+#[doc(alias = "matches_scopes")]
 pub fn is_about(spec: &Value, group: &str, plural: &str, object: &Value) -> bool {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let plain = list(&spec["scopes"]).into_iter().map(|scope| serde_json::json!({"scopeName": scope}));

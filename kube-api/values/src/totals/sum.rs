@@ -1,10 +1,10 @@
 //! How the needs of a pod's containers add up, in whichever type they are counted.
 
-/// What containers need: a number, or several resources.
+/// A container's resource requirement: a number, or several resources.
 pub trait Need: Default {
-    /// Both at the same time.
+    /// Adds the requirement of a container that runs concurrently.
     fn add(&mut self, other: &Self);
-    /// One after the other: the larger of each resource.
+    /// Takes the maximum of each resource, for containers that run sequentially.
     fn raise(&mut self, other: &Self);
 }
 
@@ -18,7 +18,7 @@ impl Need for i64 {
     }
 }
 
-/// The most that a pod's containers need at any time. They are told in the order in which they start.
+/// The peak requirement of a pod's containers. Add them in start order.
 ///
 /// ```
 /// let mut sum = kube_api_values::totals::Sum::<i64>::default();
@@ -34,18 +34,18 @@ pub struct Sum<T> {
 }
 
 impl<T: Need> Sum<T> {
-    /// An init container, which ends before the next one starts.
+    /// Adds an init container, which exits before the next one starts.
     pub fn ends(&mut self, mut need: T) {
         need.add(&self.running);
         self.peak.raise(&need);
     }
 
-    /// A sidecar or an ordinary container.
+    /// Adds a sidecar or a regular container.
     pub fn stays(&mut self, need: &T) {
         self.running.add(need);
     }
 
-    /// See [`Sum`].
+    /// The peak requirement of the containers added.
     pub fn total(mut self) -> T {
         self.running.raise(&self.peak);
         self.running
