@@ -13,10 +13,10 @@ use step::Reading;
 const POLL: Duration = Duration::from_secs(2);
 const NOTABLE: SignedDuration = SignedDuration::from_millis(500);
 
-/// A wall clock that moves with tokio's clock, so that a test that pauses time moves this clock too. Cheap to copy.
+/// A wall clock that advances with tokio's clock, so that a test that pauses time controls it too. Cheap to copy.
 ///
-/// [`Clock::system`] can jump, forwards and backwards. Measure how long something takes with [`Clock::steady`] or with tokio's
-/// `Instant`, and wait for a time of day with [`Clock::sleep_until`].
+/// [`Clock::system`] can be stepped forwards and backwards. Measure durations with [`Clock::steady`] or tokio's
+/// `Instant`, and wait for a wall-clock time with [`Clock::sleep_until`].
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     wall: Timestamp,
@@ -33,23 +33,23 @@ enum Steps {
 }
 
 impl Clock {
-    /// A clock that shows `wall` now, and is never set.
+    /// A clock that starts at `wall` and is never stepped.
     pub fn starting_at(wall: Timestamp) -> Self {
         Self { wall, since: Instant::now(), steps: Steps::Nobody }
     }
 
-    /// The same as [`Clock::starting_at`].
+    /// A clock that starts at `wall`; an alias of [`Clock::starting_at`].
     pub fn anchored(wall: Timestamp) -> Self {
         Self::starting_at(wall)
     }
 
-    /// The system clock, also after it was set. While tokio's time is paused it moves with that alone.
+    /// The system clock, including its steps. While tokio's time is paused it follows only that.
     pub fn system() -> Self {
         let reading = Reading::now();
         Self { steps: Steps::System(reading), ..Self::starting_at(reading.wall) }
     }
 
-    /// A clock that a test sets: `step` tells by how much it was set in all.
+    /// A clock that a test can step: `step` returns the total offset.
     #[must_use]
     pub fn with_steps(self, step: fn() -> SignedDuration) -> Self {
         Self { steps: Steps::Simulated(step), ..self }
@@ -60,12 +60,14 @@ impl Clock {
         self.at(Instant::now())
     }
 
-    /// What it would show had it never been set; [`Clock::now`] is this plus [`Clock::step`].
+    /// Monotonic time: what the clock would show had it never been stepped. [`Clock::now`] is this plus
+    /// [`Clock::step`].
+    #[doc(alias = "monotonic")]
     pub fn steady(&self) -> Timestamp {
         self.steady_at(Instant::now())
     }
 
-    /// By how much it was set since it was made, in all.
+    /// The sum of all steps since the clock was created.
     pub fn step(&self) -> SignedDuration {
         match self.steps {
             Steps::Nobody => SignedDuration::ZERO,
@@ -74,7 +76,7 @@ impl Clock {
         }
     }
 
-    /// The wall time of a moment that [`Clock::steady`] has told, as the clock is set now.
+    /// Converts a [`Clock::steady`] time to wall-clock time, using the current offset.
     pub fn wall(&self, steady: Timestamp) -> Timestamp {
         steady.saturating_add(self.step()).unwrap_or(steady)
     }
@@ -89,13 +91,13 @@ impl Clock {
         self.wall.checked_add(passed).unwrap_or(Timestamp::MAX)
     }
 
-    /// When `at` will be or was on tokio's clock, unless this one is set meanwhile; a time before the clock began is its beginning.
+    /// Converts `at` to tokio's clock, assuming no further step. A time before the clock's start maps to its start.
     pub fn instant(&self, at: Timestamp) -> Instant {
         let after = at.duration_since(self.wall).saturating_sub(self.step());
         Duration::try_from(after).map_or(self.since, |after| self.since + after)
     }
 
-    /// Waits until it shows `at`, also if it is set meanwhile. Cancel safe.
+    /// Waits until the clock shows `at`, even if it is stepped meanwhile. Cancel safe.
     pub async fn sleep_until(&self, at: Timestamp) {
         loop {
             let step = self.step();
@@ -106,7 +108,7 @@ impl Clock {
         }
     }
 
-    /// Whether it was set by half a second or more since [`Clock::step`] was `known`.
+    /// Whether the clock was stepped by half a second or more since [`Clock::step`] was `known`.
     pub fn has_stepped_since(&self, known: SignedDuration) -> bool {
         self.step().saturating_sub(known).abs() >= NOTABLE
     }

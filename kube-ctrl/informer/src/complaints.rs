@@ -58,7 +58,7 @@ impl Complaints {
         let (key, version) = (object.key(), object.metadata.resource_version.clone());
         if self.is_news(key.clone(), version.clone()) {
             let version = version.unwrap_or_default();
-            tracing::warn!(kind = self.kind, object = %key, version, %error, "cannot read an object, going on without it");
+            tracing::warn!(kind = self.kind, object = %key, version, %error, "failed to decode object, skipping it");
         }
     }
 
@@ -70,9 +70,9 @@ impl Complaints {
     /// Says that the server cannot be listed or watched, once until it can.
     pub(crate) fn fail(&mut self, error: &dyn Error) {
         if std::mem::replace(&mut self.failing, true) {
-            tracing::debug!(path = self.path, %error, "still failing");
+            tracing::debug!(path = self.path, %error, "list or watch still failing");
         } else {
-            tracing::warn!(path = self.path, %error, "cannot list or watch, trying again");
+            tracing::warn!(path = self.path, %error, "list or watch failed, retrying");
         }
     }
 }

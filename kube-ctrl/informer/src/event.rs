@@ -12,33 +12,36 @@ use crate::Source;
 use crate::follower::{Follower, Told};
 use crate::legible::{Unreadable, metadata};
 
-/// Why an object could not be read.
+/// Why an object could not be decoded.
 pub type ReadError = Box<dyn std::error::Error + Send + Sync>;
 
-/// What has become known.
+/// An event of the list-and-watch loop.
 ///
-/// A list is everything between [`Event::Begun`] and [`Event::Listed`]. What it does not name is gone, whether or not anybody said so. It may
-/// be broken off, and then another one begins.
+/// A list is everything between [`Event::Begun`] and [`Event::Listed`]. An object that it omits has been deleted, even
+/// if no deletion was reported. A list may be aborted, and then another one begins.
+#[doc(alias = "WatchEvent")]
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Event<T> {
     /// A list begins.
     Begun,
-    /// An object that the list names, or one that is new or has changed since.
+    /// An object was listed, added or modified.
     Applied(T),
-    /// The same, of an object that cannot be read as it is now. It exists, so that what was known of it before should be kept.
+    /// An object was listed, added or modified, but cannot be decoded. It still exists, so keep its last known version.
     Unreadable(Box<Unreadable>),
-    /// An object is gone; this is the last of its metadata.
+    /// An object was deleted; this is its final metadata.
     Deleted(Box<ObjectMeta>),
     /// The list is complete, as of this resource version.
     Listed(String),
-    /// Everything up to this resource version has been told.
+    /// All changes up to this resource version have been delivered.
+    #[doc(alias = "Bookmark")]
     Passed(String),
-    /// The server does not have the kind, which is asked for again from time to time. Said once each time that it is found missing.
+    /// The API server does not serve the kind; the list is retried periodically. Sent once each time the kind is found
+    /// missing.
     Absent,
 }
 
-/// What a reader makes of an object: it has to know the object's resource version, from which a broken watch goes on.
+/// A decoded object that knows its resource version, from which an interrupted watch resumes.
 pub trait Versioned {
     /// The resource version.
     fn version(&self) -> Option<&str>;
@@ -53,10 +56,10 @@ impl<K: Resource> Versioned for K {
 /// Go's time that nobody has set. Conditions always have one, which servers write as `null`.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-/// Reads an object as what its type says.
+/// Decodes an object as type `K`.
 ///
 /// # Errors
-/// If the text is something else.
+/// If the JSON does not match the type.
 pub fn decode<K: DeserializeOwned>(text: &RawValue) -> Result<K, ReadError> {
     serde_json::from_str(text.get()).or_else(|error| {
         let mut object: Value = serde_json::from_str(text.get())?;
@@ -82,19 +85,20 @@ fn set_times(value: &mut Value) {
     }
 }
 
-/// Reads the metadata of any object, without fields that make no sense in there, and without the record of who wrote which field.
+/// Decodes the metadata of any object, dropping invalid fields and `managedFields`.
 ///
 /// # Errors
-/// None.
+/// Never fails.
 pub fn decode_metadata(text: &RawValue) -> Result<PartialObjectMeta, ReadError> {
     Ok(ObjectMeta { managed_fields: None, ..metadata(text.get()) }.into_response_partial())
 }
 
 impl Source {
-    /// Tells what there is and what happens to it, without end, and tries again without end where the server fails.
+    /// Lists and watches the objects as an endless stream, retrying forever on failure.
     ///
-    /// `read` is called once for each version of an object. No more than a page of a list is fetched ahead; an event that was waited
-    /// for in vain is not lost.
+    /// `read` is called once per version of an object. At most one list page is prefetched. Cancelling a wait for the
+    /// next event loses none.
+    #[doc(alias("watch", "watcher"))]
     pub fn events<T, R>(self, mut read: R) -> BoxStream<'static, Event<T>>
     where
         T: Versioned + Send + 'static,
@@ -103,7 +107,8 @@ impl Source {
         self.events_from_text(move |text| read(serde_json::from_str(text)?))
     }
 
-    /// The same for a reader that finds out itself whether a text is JSON, such as [`Sieve::decode`](crate::Sieve::decode).
+    /// Lists and watches like [`Self::events`], with a decoder that validates the JSON itself, such as
+    /// [`Sieve::decode`](crate::Sieve::decode).
     pub fn events_from_text<T, R>(self, read: R) -> BoxStream<'static, Event<T>>
     where
         T: Versioned + Send + 'static,

@@ -223,7 +223,7 @@ impl Follower {
         (self.lines, self.pace.stopped) = (None, true);
         match stop.about(self.source.path()) {
             Stop::Closed => {}
-            Stop::Silent => tracing::debug!(path = self.source.path(), "no answer"),
+            Stop::Silent => tracing::debug!(path = self.source.path(), "list or watch timed out"),
             Stop::Expired => {
                 self.in_one = matches!(self.place, Place::Listing(Some(_)));
                 self.place = Place::Nowhere;

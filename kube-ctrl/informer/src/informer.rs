@@ -41,21 +41,22 @@ impl<K> Change<K> {
     }
 }
 
-/// Maps an object to the words it is found under.
+/// Maps an object to its index keys.
 pub type IndexFn<K> = fn(&K) -> Vec<String>;
 type Handler<K> = Box<dyn Fn(&Change<K>) + Send + Sync>;
 type OddHandler = Box<dyn Fn(&Unreadable, bool) + Send + Sync>;
 
 /// A shared cache of every object of one kind. Cheap to clone; each object is decoded once and shared.
 ///
-/// **Own writes are visible at once.** Whoever writes puts the server's answer into the cache
-/// ([`Informer::absorb`], [`Informer::absorb_deleted`]), unless the watch has already passed that revision. A
-/// controller therefore never sees a cache older than its own last action, which is what client-go's
-/// "expectations" approximate by counting.
+/// **Read-your-writes.** A writer puts the API server's response into the cache ([`Informer::absorb`],
+/// [`Informer::absorb_deleted`]), unless the watch has already passed that revision. A controller therefore never sees
+/// a cache older than its own last action, which client-go's "expectations" approximate by counting.
 ///
-/// **What cannot be read is not gone.** An object whose newest version makes no sense stays as it was before, until it makes sense again or
-/// is deleted; its old resource version keeps anybody from writing it back. One that never made sense is absent, so that who takes the
-/// absence of an object for its end has to ask [`Informer::unreadable`] too.
+/// **Undecodable objects are not deleted.** If an object's latest version cannot be decoded, the previous one stays
+/// cached until it can be decoded again or is deleted; its stale resource version prevents writing it back. An object
+/// that could never be decoded is absent, so code that treats absence as deletion must also check
+/// [`Informer::unreadable`].
+#[doc(alias("SharedInformer", "reflector", "Store"))]
 pub struct Informer<K> {
     shared: Arc<Shared<K>>,
 }
@@ -123,12 +124,12 @@ impl<K: Cached> Informer<K> {
         self.shared.state.read().within(namespace).next().is_none()
     }
 
-    /// Every object under a word of an index added by [`Informer::index`], ordered by key.
+    /// Every object with this index key in an index added by [`Informer::index`], ordered by key.
     pub fn by_index(&self, index: &str, word: &str) -> Vec<Arc<K>> {
         self.shared.state.read().indexed(index, word)
     }
 
-    /// The objects that exist and whose newest version could not be read, ordered by key.
+    /// The existing objects whose latest version could not be decoded, ordered by key.
     pub fn unreadable(&self) -> Vec<Arc<Unreadable>> {
         self.shared.state.read().unreadable.values().cloned().collect()
     }
@@ -139,37 +140,40 @@ impl<K: Cached> Informer<K> {
     }
 
     /// Calls `handler` for every change from now on. It must be quick: it runs on the watch.
+    #[doc(alias = "add_event_handler")]
     pub fn on_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
         self.shared.handlers.write().push(Box::new(handler));
     }
 
-    /// Calls `handler` for every object whose newest version cannot be read, and once more, with `true`, when it is gone. It may hear of one
-    /// that has not changed. It must be quick: it runs on the watch.
+    /// Calls `handler` for every object whose latest version cannot be decoded, and again, with `true`, when it is
+    /// deleted. It may be called for an unchanged object. It must be quick: it runs on the watch.
     pub fn on_unreadable(&self, handler: impl Fn(&Unreadable, bool) + Send + Sync + 'static) {
         self.shared.odd_handlers.write().push(Box::new(handler));
     }
 
-    /// Whether the first full list has arrived.
+    /// Whether the cache has synced its initial list.
+    #[doc(alias = "has_synced")]
     pub fn is_synced(&self) -> bool {
         *self.shared.progress.borrow() == Progress::Synced
     }
 
-    /// Waits for the first full list.
+    /// Waits for the cache to sync its initial list.
+    #[doc(alias = "wait_for_cache_sync")]
     pub async fn synced(&self) {
         let _ = self.shared.progress.subscribe().wait_for(|progress| *progress == Progress::Synced).await;
     }
 
-    /// Whether there has been no list yet because the server does not have the kind.
+    /// Whether the cache has not synced because the API server does not serve the kind.
     pub fn is_absent(&self) -> bool {
         *self.shared.progress.borrow() == Progress::Absent
     }
 
-    /// Waits for the first full list, or until it is known that the server does not have the kind.
+    /// Waits until the cache has synced, or the API server is known not to serve the kind.
     pub async fn settled(&self) {
         let _ = self.shared.progress.subscribe().wait_for(|progress| *progress != Progress::Waiting).await;
     }
 
-    /// Calls every handler with every object, as if each had just changed.
+    /// Resyncs the informer: calls every handler with every cached object, as if each had just changed.
     pub fn resync(&self) {
         let same = |object: Arc<K>| Change { old: Some(object.clone()), new: Some(object) };
         let changes: Vec<Change<K>> = self.list().into_iter().map(same).collect();

@@ -4,7 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use std::fmt;
 
-/// Namespace (empty for cluster-scoped objects) and name.
+/// An object's key: namespace (empty if cluster-scoped) and name.
+#[doc(alias("ObjectKey", "NamespacedName"))]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Key {
     /// The namespace, empty for cluster-scoped objects.

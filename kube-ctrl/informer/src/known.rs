@@ -12,9 +12,10 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{Event, Key, Source, decode};
 
-/// What a function makes of each object of a source, by the objects' names: `namespace/name`, or the name alone where there is no namespace.
+/// A watched map of values derived from a source's objects, keyed by `namespace/name`, or by name if cluster-scoped.
 ///
-/// For those who want to do something anew whenever anything of it changes. An object that cannot be read any more stays as it was.
+/// For callers that recompute something whenever any value changes. An object that can no longer be decoded keeps its
+/// last value.
 pub struct Known<K, V> {
     events: BoxStream<'static, Event<K>>,
     read: fn(&K) -> Option<V>,
@@ -33,13 +34,14 @@ impl<K, V: fmt::Debug> fmt::Debug for Known<K, V> {
 }
 
 impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> Known<K, V> {
-    /// Nothing is known before somebody [waits](Known::changed). Objects of which `read` makes nothing are left out.
+    /// Creates the map, which is empty until [`Known::changed`] is awaited. Objects for which `read` returns `None` are
+    /// omitted.
     pub fn of(source: Source, read: fn(&K) -> Option<V>) -> Self {
         let (events, values) = (source.events(decode::<K>), BTreeMap::new());
         Self { events, read, values, listed: None, is_complete: false, is_new: false }
     }
 
-    /// Waits until all is known and anything of it is new, or until some time has passed. What has come by then is taken in as one.
+    /// Waits until the map has synced and changed, or until the timeout. Pending changes are applied as one batch.
     /// Cancel safe.
     pub async fn changed(&mut self, at_latest: Option<Duration>) -> &BTreeMap<String, V> {
         let began = Instant::now();

@@ -6,13 +6,13 @@ use serde_json::{Map, Value};
 
 use crate::Key;
 
-/// An object that exists and that its reader cannot decode.
+/// An object that exists but cannot be decoded.
 ///
-/// What its fields say can still be asked one by one, by those who know which of them may be used without the others.
+/// Its fields can still be decoded one by one, by callers that know which are safe to use on their own.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Unreadable {
-    /// Its metadata, without fields that make no sense.
+    /// Its metadata, without invalid fields.
     pub metadata: ObjectMeta,
     text: Box<str>,
 }
@@ -27,8 +27,8 @@ impl Unreadable {
         Key::from(&self.metadata)
     }
 
-    /// One of its fields, such as `spec`, without what in turn makes no sense in there. The default stands for a field that is not there
-    /// or is something else altogether.
+    /// Decodes one field, such as `spec`, dropping its invalid parts. Returns the default if the field is missing or
+    /// has the wrong type.
     pub fn part<T: DeserializeOwned + Default>(&self, field: &str) -> T {
         part(&self.text, field)
     }

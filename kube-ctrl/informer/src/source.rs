@@ -22,14 +22,14 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
 /// The lines of a watch.
 pub(crate) type Lines = futures::io::Lines<std::pin::Pin<Box<dyn AsyncBufRead + Send>>>;
 
-/// A seed for a client that has a name of its own, such as a node's.
+/// Derives a jitter seed from a client's unique name, such as a node name.
 pub fn seed_for(name: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     hasher.finish()
 }
 
-/// The objects of one resource that somebody wants to keep up with.
+/// The objects of one resource to list and watch.
 ///
 /// ```
 /// use k8s_openapi::api::core::v1::Pod;
@@ -40,6 +40,7 @@ pub fn seed_for(name: &str) -> u64 {
 /// let of_a_namespace = Source::new(client, "/api/v1/namespaces/default/pods", 7).labels("app=web").metadata_only();
 /// # }
 /// ```
+#[doc(alias("ListWatch", "ListerWatcher"))]
 #[derive(Clone)]
 pub struct Source {
     client: Client,
@@ -61,8 +62,8 @@ impl std::fmt::Debug for Source {
 }
 
 impl Source {
-    /// What is listed at a path of the API, such as `/api/v1/pods`. The seed decides the pauses after failures: give every client
-    /// its own, so that a server that comes back is not asked by all of them at once.
+    /// Creates a source for an API path, such as `/api/v1/pods`. The seed determines the backoff jitter: give every
+    /// client its own, so that they do not all hit a recovering API server at once.
     pub fn new(client: Client, path: impl Into<String>, seed: u64) -> Self {
         Self {
             client,
@@ -80,29 +81,29 @@ impl Source {
         Self::new(client, K::url_path(&(), None), seed)
     }
 
-    /// Only what this label selector matches.
+    /// Restricts the source with a label selector.
     #[must_use]
     pub fn labels(mut self, selector: impl Into<String>) -> Self {
         self.labels = Some(selector.into());
         self
     }
 
-    /// Only what this field selector matches.
+    /// Restricts the source with a field selector.
     #[must_use]
     pub fn fields(mut self, selector: impl Into<String>) -> Self {
         self.fields = Some(selector.into());
         self
     }
 
-    /// Nothing of the objects but their metadata.
+    /// Requests only the objects' metadata.
     #[must_use]
     pub fn metadata_only(mut self) -> Self {
         self.whole = false;
         self
     }
 
-    /// Lets an [`Informer`](crate::Informer) decode lists on the threads of this runtime, which has to outlast it. Default: on those of the
-    /// one that follows.
+    /// Makes an [`Informer`](crate::Informer) decode lists on this runtime's threads. The runtime must outlive it.
+    /// Default: the runtime that runs the informer.
     #[must_use]
     pub fn decoded_on(mut self, runtime: Handle) -> Self {
         self.decoders = Some(runtime);

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 use crate::text::Scan;
 
-/// An object as the server wrote it.
+/// An object's raw JSON, as the API server sent it.
 pub type Text = Box<RawValue>;
 
 /// A page of a list.

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use std::fmt;
 use tokio::time::Instant;
 
-/// Writes events, and remembers them to count repetitions. Many may write at once.
+/// Writes Kubernetes events and deduplicates repeats. Can be used concurrently.
+#[doc(alias = "EventCorrelator")]
 pub struct EventLog {
     client: Client,
     clock: Clock,
@@ -26,20 +27,21 @@ impl fmt::Debug for EventLog {
 }
 
 impl EventLog {
-    /// Writes `v1` events, bounded for each object.
+    /// Writes core `v1` events, rate-limited per object.
     pub fn counted(client: Client, clock: Clock) -> Self {
         Self { client, clock, form: Form::Counted, memory: Mutex::default() }
     }
 
-    /// Writes `events.k8s.io/v1` events, all there are.
+    /// Writes `events.k8s.io/v1` events and series, without a rate limit.
     pub fn in_series(client: Client, clock: Clock) -> Self {
         Self { form: Form::Series, ..Self::counted(client, clock) }
     }
 
-    /// Writes an event, counts up the one that says the same, or drops it where there are too many.
+    /// Creates an event, increments the count of an identical one, or drops it if rate-limited.
     ///
     /// # Errors
-    /// If the server cannot be reached or refuses it. It counts all the same, and the next of its kind is written as a new one if need be.
+    /// If the API server is unreachable or rejects it. The event is still counted, and the next identical one is
+    /// created anew if necessary.
     pub async fn write(&self, happening: &Happening) -> kube::Result<()> {
         match self.note(happening) {
             Some(entry) => self.send(happening, &entry).await,

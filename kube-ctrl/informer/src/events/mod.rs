@@ -1,11 +1,11 @@
-//! Events: what people are told about objects, as `kubectl describe` shows it.
+//! Records Kubernetes events, which `kubectl describe` shows.
 //!
-//! [`EventLog::counted`] writes them as controllers and node agents do. The same event again counts up the first one. From the tenth message
-//! within ten minutes on that differs only in its words, one event stands for all further ones. Of what one component has to say about one
-//! object, 25 events are written at once and one every five minutes after that; more are dropped. [`EventLog::in_series`] writes them as
-//! schedulers do, where a series ends after six minutes of silence.
+//! [`EventLog::counted`] writes them as controllers and kubelets do. A repeated event increments the count of the
+//! first. From the tenth event within ten minutes that differs only in its message, further ones are aggregated into
+//! one. Per component and object, the rate limit is a burst of 25 events and then one every five minutes; the rest are
+//! dropped. [`EventLog::in_series`] writes them as schedulers do; a series ends after six minutes without a repeat.
 //!
-//! What is remembered for this is bounded: the latest 3,072 to 4,096 of each, as numbers.
+//! The caches for this are bounded: each keeps the latest 3,072 to 4,096 entries, as hashes.
 
 mod form;
 mod latest;
@@ -22,31 +22,34 @@ use tokio::time::Instant;
 pub use log::EventLog;
 pub use recorder::{EventWriter, Recorder};
 
-/// One thing that happened to an object, or that was found out about it.
+/// A Kubernetes event to record about an object.
+#[doc(alias = "Event")]
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Happening {
     /// The object that it is about.
     pub about: ObjectReference,
-    /// Another object that has to do with it. Only series tell it.
+    /// A secondary object. Written only to `events.k8s.io` events.
     pub related: Option<ObjectReference>,
-    /// Whether somebody should look.
+    /// The event's type: `Normal` or `Warning`.
     pub severity: Severity,
-    /// Why, in a word for machines, such as `FailedCreate`.
+    /// The machine-readable reason, such as `FailedCreate`.
     pub reason: Cow<'static, str>,
-    /// What was done or tried, in a word for machines. Only series tell it, and they need it.
+    /// The machine-readable action that was taken or attempted. Written only to `events.k8s.io` events, which require
+    /// it.
     pub action: Cow<'static, str>,
-    /// What happened, for people.
+    /// The human-readable message.
     pub message: String,
-    /// Who tells it, such as `kubelet`.
+    /// The reporting component, such as `kubelet`.
     pub component: Cow<'static, str>,
-    /// Which one of them, such as the node's name; empty where there is one only.
+    /// The reporting instance, such as the node's name; empty if there is only one.
     pub instance: Cow<'static, str>,
     /// When it happened, if that is not when it is recorded or written.
     pub at: Option<Instant>,
 }
 
 /// An event's type.
+#[doc(alias = "EventType")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Severity {
     /// All is well.
@@ -56,7 +59,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// As events say it.
+    /// The value of an event's `type` field.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Normal => "Normal",
@@ -66,7 +69,7 @@ impl Severity {
 }
 
 impl Happening {
-    /// Something that a component has to say about an object.
+    /// Creates an event that a component reports about an object.
     pub fn new(
         component: impl Into<Cow<'static, str>>,
         about: ObjectReference,

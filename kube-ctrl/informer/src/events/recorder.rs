@@ -19,14 +19,15 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// How long events are still written after the shutdown.
 const LAST: Duration = Duration::from_secs(5);
 
-/// The sending half: recording never blocks. Cheap to clone.
+/// An event recorder. Recording never blocks. Cheap to clone.
+#[doc(alias = "EventRecorder")]
 #[derive(Clone, Debug)]
 pub struct Recorder {
     /// A channel has room for 32 from the start, and every node has one.
     sender: mpsc::Sender<Box<Happening>>,
 }
 
-/// The writing half, to be run by somebody.
+/// Writes a [`Recorder`]'s events to the API server. The caller must run it.
 #[derive(Debug)]
 pub struct EventWriter {
     log: EventLog,
@@ -45,7 +46,7 @@ impl Recorder {
         happening.at.get_or_insert_with(Instant::now);
         happening.message.truncate(happening.message.floor_char_boundary(MAX_MESSAGE));
         if let Err(error) = self.sender.try_send(Box::new(happening)) {
-            tracing::debug!(%error, "dropped an event");
+            tracing::debug!(%error, "failed to queue event, dropping it");
         }
     }
 }
@@ -59,7 +60,7 @@ impl EventWriter {
         };
         tokio::select! {
             () = self.write_all(&shutdown) => {}
-            () = over => tracing::debug!("dropped the events that were still to be written"),
+            () = over => tracing::debug!("event flush timed out at shutdown, dropping queued events"),
         }
     }
 
@@ -80,7 +81,7 @@ impl EventWriter {
         let mut pause = PAUSE.mul_f64(fastrand::Rng::with_seed(seed_for(&entry.name)).f64());
         for _ in 0..TRIES {
             let Err(error) = self.log.send(happening, &entry).await else { return };
-            tracing::debug!(%error, reason = %happening.reason, "could not write an event");
+            tracing::debug!(%error, reason = %happening.reason, "failed to write event");
             // What a server has refused it will refuse again.
             let is_refused = matches!(error, kube::Error::Api(_) | kube::Error::BuildRequest(_));
             if is_refused || shutdown.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 impl<K: Cached> Informer<K> {
-    /// Takes a full list as of a revision: everything not in it is gone.
+    /// Replaces the cache with a full list at a revision; objects not in it are removed.
     pub fn replace(&self, items: Vec<K>, revision: u64) {
         self.take_list(items.into_iter().map(Arc::new).collect(), &[], revision);
     }
@@ -30,7 +30,7 @@ impl<K: Cached> Informer<K> {
         self.shared.progress.send_replace(Progress::Synced);
     }
 
-    /// Takes an added or modified object from the watch.
+    /// Applies an added or modified object from the watch.
     pub fn apply(&self, object: K) {
         self.change(|state| {
             state.revision = state.revision.max(revision_of(&object));
@@ -51,7 +51,7 @@ impl<K: Cached> Informer<K> {
         self.publish_odd(&[object], false);
     }
 
-    /// Takes a deletion from the watch.
+    /// Applies a deletion from the watch.
     pub fn remove(&self, object: &K) {
         let meta = object.meta();
         let fields = [&meta.namespace, &meta.name, &meta.uid, &meta.resource_version];
@@ -71,13 +71,13 @@ impl<K: Cached> Informer<K> {
         self.publish_odd(odd.as_slice(), true);
     }
 
-    /// Takes note that the watch has passed a revision.
+    /// Records that the watch has passed a revision, as with a bookmark.
     pub fn progress(&self, revision: u64) {
         let mut state = self.shared.state.write();
         state.revision = state.revision.max(revision);
     }
 
-    /// Takes the server's answer to a create, update or patch of ours.
+    /// Caches the API server's response to our own create, update or patch.
     pub fn absorb(&self, object: K) {
         self.change(|state| {
             let is_old = revision_of(&object) <= state.revision || state.deleted.contains(uid_of(&object));
@@ -85,7 +85,8 @@ impl<K: Cached> Informer<K> {
         });
     }
 
-    /// The same for an answer that is read only if the watch has not brought it. One that makes no sense is left to the watch.
+    /// Caches the JSON response to our own write, decoding it only if the watch has not delivered it yet. An
+    /// undecodable response is left to the watch.
     pub fn absorb_text(&self, text: &str, read: fn(&str) -> Result<K, ReadError>) {
         let is_news = revision(Some(&Head::of(text).version)) > self.shared.state.read().revision;
         if is_news && let Ok(object) = read(text) {
@@ -93,7 +94,7 @@ impl<K: Cached> Informer<K> {
         }
     }
 
-    /// Takes the server's confirmation that an object is gone.
+    /// Applies the API server's confirmation that an object was deleted.
     pub fn absorb_deleted(&self, key: &Key, uid: &str) {
         self.change(|state| {
             let change = state.remove(&name(&key.namespace, &key.name), |known| known == uid)?;

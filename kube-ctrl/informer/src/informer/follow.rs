@@ -10,12 +10,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 impl<K: Cached> Informer<K> {
-    /// Keeps the cache equal to what a source tells. It has no end; drop it to stop.
+    /// Lists and watches `source` to keep the cache in sync. Never returns; drop the future to stop.
     pub async fn follow(&self, source: Source, read: fn(&RawValue) -> Result<K, ReadError>) {
         self.run(source, Arc::new(move |text| read(serde_json::from_str(text)?))).await;
     }
 
-    /// The same for a reader that finds out itself whether a text is JSON, which saves a pass over it.
+    /// Keeps the cache in sync like [`Self::follow`], with a decoder that validates the JSON itself, which saves a
+    /// pass.
     pub async fn follow_text(&self, source: Source, read: fn(&str) -> Result<K, ReadError>) {
         self.run(source, Arc::new(read)).await;
     }

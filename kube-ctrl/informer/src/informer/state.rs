@@ -36,7 +36,7 @@ pub(super) fn name_of(meta: &ObjectMeta) -> String {
     name(meta.namespace.as_deref().unwrap_or_default(), meta.name.as_deref().unwrap_or_default())
 }
 
-/// The resource version as the number it is (comparable since Kubernetes 1.35), 0 if it is none.
+/// The resource version as a number (comparable since Kubernetes 1.35), or 0 if it is not one.
 pub fn revision_of<K: Resource>(object: &K) -> u64 {
     revision(object.meta().resource_version.as_deref())
 }

@@ -1,6 +1,6 @@
-//! Leader election by Lease, compatible with client-go's: of all who ask for a lease, one works.
+//! Lease-based leader election, compatible with client-go's.
 //!
-//! A candidate that sees the lease held waits until it has not changed for a lease duration, measured on its own
+//! A candidate that finds the Lease held waits until it has been unchanged for a lease duration, measured on its own
 //! clock: clocks of different machines are never compared.
 
 mod plan;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Who asks for which lease.
+/// Leader election settings: the Lease, the candidate's identity and the timing.
 ///
 /// ```
 /// use kube_ctrl_informer::leader::Candidate;
@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 /// candidate.retry_period = std::time::Duration::from_secs(1);
 /// assert!(candidate.validate().is_ok());
 /// ```
+#[doc(alias = "LeaderElectionConfig")]
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Candidate {
@@ -34,19 +35,19 @@ pub struct Candidate {
     pub namespace: String,
     /// The name of the lease.
     pub name: String,
-    /// What tells this candidate from all others; must be unique.
+    /// The candidate's holder identity; must be unique.
     pub identity: String,
     /// How long others wait after the last renewal they saw. Default: 15 s.
     pub lease_duration: Duration,
     /// How long the leader tries to renew before it gives up. Default: 10 s.
     pub renew_deadline: Duration,
-    /// The pause between tries. Default: 2 s.
+    /// The interval between attempts. Default: 2 s.
     pub retry_period: Duration,
     /// The wall clock that times in the lease come from. Default: the machine's.
     pub clock: Clock,
 }
 
-/// Why a candidate cannot ask for a lease.
+/// Why a leader election configuration is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Invalid(pub &'static str);
@@ -60,7 +61,7 @@ impl fmt::Display for Invalid {
 impl std::error::Error for Invalid {}
 
 impl Candidate {
-    /// A candidate with the usual times.
+    /// Creates a candidate with the default timing.
     pub fn new(name: impl Into<String>, identity: impl Into<String>) -> Self {
         Self {
             namespace: "kube-system".into(),
@@ -79,7 +80,7 @@ impl Candidate {
     /// [`Invalid`] says what is wrong.
     pub fn validate(&self) -> Result<(), Invalid> {
         if self.identity.is_empty() {
-            return Err(Invalid("a candidate needs an identity"));
+            return Err(Invalid("the leader election identity is empty"));
         }
         if self.lease_duration <= self.renew_deadline {
             return Err(Invalid("the lease duration must be longer than the renew deadline"));
@@ -105,14 +106,14 @@ pub enum Ended {
     Lost,
 }
 
-/// Waits for the lease, then runs `lead` for as long as it is held.
+/// Acquires the Lease, then runs `lead` for as long as it is held.
 ///
-/// The token handed to `lead` is cancelled when the lease is lost or `shutdown` is; `lead` must then stop acting at
-/// once, and is dropped when it has not ended within a retry period. On the way out, the lease is released so that
-/// another can take over without waiting.
+/// The token passed to `lead` is cancelled when the Lease is lost or on `shutdown`; `lead` must then stop acting
+/// immediately, and is dropped if it has not returned within a retry period. On exit the Lease is released, so that
+/// another candidate can take over without waiting.
 ///
 /// # Errors
-/// [`Invalid`] only; an API server that is away is retried.
+/// [`Invalid`] only; an unreachable API server is retried.
 pub async fn run<F, W>(
     client: Client,
     candidate: Candidate,
@@ -129,7 +130,7 @@ where
         () = shutdown.cancelled() => return Ok(Ended::Shutdown),
         () = elector.acquire() => {}
     }
-    tracing::info!(lease = %elector.candidate.name, identity = %elector.candidate.identity, "became leader");
+    tracing::info!(lease = %elector.candidate.name, identity = %elector.candidate.identity, "leader election won");
     let token = shutdown.child_token();
     let mut work = std::pin::pin!(lead(token.clone()));
     let (ended, working) = tokio::select! {
@@ -184,7 +185,7 @@ impl Elector {
         match self.try_once().await {
             Ok(held) => held,
             Err(error) => {
-                tracing::debug!(lease = %self.candidate.name, %error, "lease");
+                tracing::debug!(lease = %self.candidate.name, %error, "failed to acquire or renew leader lease");
                 false
             }
         }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::Scan;
 use crate::Key;
 
-/// Which version of which object a text is. What the text does not say, or not as a string, is empty.
+/// The identity and resource version in an object's JSON. Fields that are missing or not strings are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Head<'a> {
@@ -20,7 +20,7 @@ pub struct Head<'a> {
 }
 
 impl<'a> Head<'a> {
-    /// That of an object's JSON, which is read no further than it takes.
+    /// Extracts the fields from an object's JSON, scanning no further than necessary.
     pub fn of(text: &'a str) -> Self {
         let mut head = Self::default();
         Scan::new(text).members(|scan, name| match name {

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use super::Scan;
 use crate::{ReadError, decode};
 
-/// What is kept of a JSON value; of a list, what is kept of each item.
+/// A projection that selects which parts of a JSON value to keep. On an array it applies to each item.
 ///
 /// ```
 /// use kube_ctrl_informer::Sieve::{self, Nothing, Within};
@@ -14,29 +14,30 @@ use crate::{ReadError, decode};
 /// let left = NO_IMAGES.sift(r#"{"containers": [{"name": "web", "image": "shop"}]}"#);
 /// assert_eq!(left.unwrap(), r#"{"containers":[{"name":"web"}]}"#);
 /// ```
+#[doc(alias = "Projection")]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Sieve {
-    /// Nothing, and not its name either.
+    /// Drops the field, including its name.
     Nothing,
-    /// Of these fields what their sieves keep, and all others.
+    /// Applies these projections to the named fields, and keeps all other fields.
     Within(&'static [(&'static str, Sieve)]),
-    /// All of it if its text has one of these words, and else nothing.
+    /// Keeps the whole value if its JSON contains one of these strings, and drops it otherwise.
     Mentioning(&'static [&'static str]),
 }
 
 impl Sieve {
-    /// What is left of a text; none if it is found not to be JSON.
+    /// Applies the projection; `None` if the text is found not to be JSON.
     pub fn sift(&self, text: &str) -> Option<String> {
         let mut left = String::with_capacity(text.len());
         self.copy(&mut Scan::new(text), &mut left)?;
         Some(left)
     }
 
-    /// Reads what is left of an object as [`decode`] does.
+    /// Applies the projection and decodes the result as [`decode`] does.
     ///
     /// # Errors
-    /// If that is something else than its type says.
+    /// If the result does not match the type.
     pub fn decode<K: DeserializeOwned>(&self, text: &str) -> Result<K, ReadError> {
         let left = self.sift(text);
         let text = left.as_deref().unwrap_or(text);
