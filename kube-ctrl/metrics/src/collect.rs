@@ -34,7 +34,7 @@ impl MetricsServer {
         let nodes = match source::find(client, &all, "").await {
             Ok(nodes) => nodes,
             Err(error) => {
-                tracing::warn!(%error, "cannot list the nodes to measure");
+                tracing::warn!(%error, "failed to list nodes to scrape");
                 return Vec::new();
             }
         };
@@ -48,12 +48,12 @@ impl MetricsServer {
         let why = match tokio::time::timeout(self.config().timeout, source::measure(client, &name)).await {
             Ok(Ok(text)) => return Some((name, parse(&text))),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "no answer in time".to_owned(),
+            Err(_) => "request timed out".to_owned(),
         };
         // Once for each time that a node falls silent.
         match self.held().read().node(&name) {
-            Some(_) => tracing::warn!(node = name, why, "cannot measure a node any more"),
-            None => tracing::debug!(node = name, why, "cannot measure a node"),
+            Some(_) => tracing::warn!(node = name, why, "node metrics scrape started failing"),
+            None => tracing::debug!(node = name, why, "node metrics scrape failed"),
         }
         None
     }

@@ -4,11 +4,11 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// Time between two looks at the nodes; default 15 s.
+    /// The scrape interval; default 15 s.
     pub resolution: Duration,
-    /// How long an agent may take to answer; default 10 s.
+    /// The timeout for scraping a kubelet; default 10 s.
     pub timeout: Duration,
-    /// How many agents are asked at a time, at least one; default 64.
+    /// How many kubelets are scraped concurrently, at least one; default 64.
     pub parallel: usize,
 }
 

@@ -23,12 +23,13 @@ use crate::route::{GROUP, Kind, Route, Wanted};
 use crate::source::{self, Object};
 use crate::{discovery, openapi, text};
 
-/// The body of an answer.
+/// The response body.
 pub type Body = Full<Bytes>;
 
 type Answer = Result<Value, Box<Status>>;
 
-/// Answers requests for `/apis/metrics.k8s.io` and what is below it; see [the crate's documentation](crate). Clones share what is known.
+/// Serves the resource metrics API under `/apis/metrics.k8s.io`; see [the crate's documentation](crate). Clones share
+/// the metrics.
 #[derive(Clone)]
 pub struct MetricsServer(Arc<Shared>);
 
@@ -55,13 +56,13 @@ impl std::fmt::Debug for MetricsServer {
 }
 
 impl MetricsServer {
-    /// A server that knows nothing yet: until [`run`](Self::run) it answers questions about nodes and pods with 503.
+    /// Creates a server without metrics: until [`run`](Self::run) is called, requests for node and pod metrics get 503.
     pub fn new(config: Config) -> Self {
         Self(Arc::new(Shared { config, client: RwLock::default(), held: RwLock::default() }))
     }
 
-    /// Asks the nodes until the shutdown, after which nothing is known any more. `client` is the API server's, which the service uses for
-    /// its answers too.
+    /// Scrapes the kubelets until `shutdown`, then discards the metrics. The service also uses `client`, an API server
+    /// client, to handle requests.
     pub fn run(self, client: Client, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
         // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
         Box::pin(async move {
@@ -126,7 +127,7 @@ impl MetricsServer {
         }
         let client = self.0.client.read().clone();
         let client =
-            client.ok_or_else(|| refusal(503, "ServiceUnavailable", "the nodes are not measured yet"))?;
+            client.ok_or_else(|| refusal(503, "ServiceUnavailable", "node metrics are not available yet"))?;
         let found = source::find(&client, wanted, query).await.map_err(cause)?;
         let measured: Vec<Measured> =
             found.into_iter().filter_map(|object| self.measured(kind, object)).collect();
@@ -174,7 +175,7 @@ fn refusal(code: u16, reason: &str, message: &str) -> Box<Status> {
 fn cause(error: kube::Error) -> Box<Status> {
     match error {
         kube::Error::Api(status) => status,
-        other => refusal(503, "ServiceUnavailable", &format!("cannot ask the API server: {other}")),
+        other => refusal(503, "ServiceUnavailable", &format!("API server request failed: {other}")),
     }
 }
 
