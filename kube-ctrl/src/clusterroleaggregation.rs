@@ -1,7 +1,8 @@
-//! Cluster roles that are made of others.
+//! Aggregated ClusterRoles.
 //!
-//! The API server of `kube-api` keeps these roles itself, since controllers need the rights in them before any controller runs, and since it
-//! may be used without any. Upstream's does not, and this controller is for that one. Where both work they agree and write nothing twice.
+//! The API server of `kube-api` aggregates roles itself, since controllers need their permissions before any controller
+//! runs, and since it may run without controllers. Upstream's API server does not, and needs this controller. If both
+//! run they agree and make no duplicate writes.
 
 use crate::Result;
 use crate::runner::{Action, Informer, Informers, Key, Plan, Reconcile, Wiring};
@@ -11,14 +12,15 @@ use kube::core::{Selector, SelectorExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The controller `clusterrole-aggregation-controller`: a role with an aggregation rule has the rules of all roles that this selects.
+/// The controller `clusterrole-aggregation-controller`: a ClusterRole with an `aggregationRule` gets the rules of all
+/// ClusterRoles that it selects.
 #[derive(Debug)]
 pub struct ClusterRoleAggregationController {
     roles: Informer<ClusterRole>,
 }
 
 impl ClusterRoleAggregationController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { roles: informers.get() }
     }

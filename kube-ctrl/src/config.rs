@@ -38,45 +38,48 @@ pub struct Config {
     /// The controllers to run, by name or by upstream's name for it in earlier releases; `*` stands for all, `-name` leaves one out.
     /// Default: `["*"]`.
     pub controllers: Vec<String>,
-    /// The certificate authority, as PEM, that `kube-root-ca.crt` config maps carry. Default: empty, which publishes none.
+    /// The CA bundle, as PEM, for the `kube-root-ca.crt` ConfigMaps. Default: empty, which publishes none.
     pub root_ca: String,
-    /// The network that nodes get their pod networks from, as `address/length`, or one of each family with a comma between them.
+    /// The CIDR that nodes' pod CIDRs are allocated from, or for dual-stack one per IP family, comma-separated.
     /// Default: `10.244.0.0/16`.
     pub cluster_cidr: String,
-    /// The prefix length of one node's IPv4 pod network. Default: 24.
+    /// The prefix length of a node's IPv4 pod CIDR. Default: 24.
     pub node_cidr_mask: u8,
-    /// The same for IPv6. Default: 64.
+    /// The prefix length of a node's IPv6 pod CIDR. Default: 64.
     pub node_cidr_mask_ipv6: u8,
-    /// The ranges of services, of which no node gets a part. Default: none.
+    /// The Service CIDRs, which are excluded from pod CIDR allocation. Default: none.
     pub service_cidrs: Vec<ipnet::IpNet>,
-    /// The most endpoints that are put into a slice, 1 to 1000. Default: 100.
+    /// The maximum number of endpoints per EndpointSlice, 1 to 1000. Default: 100.
     pub max_endpoints_per_slice: usize,
-    /// The most addresses of a subset of hand-written Endpoints that get into a slice, 1 to 1000. Default: 1000.
+    /// The maximum number of addresses mirrored per subset of custom Endpoints, 1 to 1000. Default: 1000.
     pub max_mirrored_endpoints: usize,
-    /// How long a node may be silent before it counts as unreachable. Default: 40 s.
+    /// How long a node may miss heartbeats before it counts as unreachable. Default: 40 s.
     pub node_monitor_grace: Duration,
-    /// The same for a node that has never reported, from its creation. Default: 1 min.
+    /// How long after its creation a node may go without a first heartbeat before it counts as unreachable. Default: 1
+    /// min.
     pub node_startup_grace: Duration,
-    /// How often nodes are looked at. Default: 5 s.
+    /// How often node health is checked. Default: 5 s.
     pub node_monitor_period: Duration,
-    /// How many ended pods are kept before the oldest are deleted; 0 keeps all. Default: 12500.
+    /// How many terminated pods are kept before the oldest are deleted; 0 keeps all. Default: 12500.
     pub terminated_pod_threshold: usize,
-    /// What holds for all HorizontalPodAutoscalers. Default: as upstream.
+    /// Settings for all HorizontalPodAutoscalers. Default: as upstream.
     pub autoscaling: AutoscalingConfig,
-    /// The image whose `find` empties volumes with the reclaim policy `Recycle`. Default: Debian, as upstream.
+    /// The image whose `find` scrubs volumes with the reclaim policy `Recycle`. Default: Debian, as upstream.
     pub recycler_image: String,
-    /// The pods that do so instead. Default: none.
+    /// Recycler pod templates to use instead of [`Config::recycler_image`]. Default: none.
     pub recycler_templates: RecyclerTemplates,
-    /// How long a node that is not ready may keep a volume that it has mounted and that nobody wants there; `None`: until it is marked as out
-    /// of service, and on a node that was deleted until somebody deletes the `VolumeAttachment`. Default: 6 min.
+    /// How long a node that is not ready may keep a mounted volume that no pod needs there, before it is
+    /// force-detached. With `None` it stays until the node is marked out of service, or, if the node was deleted, until
+    /// the `VolumeAttachment` is deleted. Default: 6 min.
     pub force_detach_after: Option<Duration>,
-    /// After so long without a use a token in a Secret that was made by itself is invalid, and after as long again deleted. Default: 365 days.
+    /// An auto-generated service account token Secret is invalidated after being unused for this long, and deleted
+    /// after the same period again. Default: 365 days.
     pub legacy_token_period: Duration,
-    /// How many keys may wait in one controller's queue. Where there are more, everything is looked at again. Default: 100000.
+    /// The capacity of each controller's work queue, in keys. After an overflow all keys are requeued. Default: 100000.
     pub queue_capacity: usize,
     /// The wall clock. Default: [`Clock::system`].
     pub clock: Clock,
-    /// What decides jitter, for a run to be repeatable. Default: 0.
+    /// The seed for jitter, which makes a run reproducible. Default: 0.
     pub seed: u64,
 }
 
@@ -116,27 +119,27 @@ impl Config {
         let named = |name: &str| ROWS.iter().any(|row| row.name == name) || renamed(name).is_some();
         let known = |name: &String| name == "*" || named(name.trim_start_matches('-'));
         if !self.controllers.iter().all(known) {
-            return Err(Error::Config("an unknown controller is named"));
+            return Err(Error::Config("unknown controller name"));
         }
         if self.queue_capacity == 0 {
-            return Err(Error::Config("the queue capacity is zero"));
+            return Err(Error::Config("the work queue capacity is zero"));
         }
         if self.node_monitor_period.is_zero() {
             return Err(Error::Config("the node monitor period is zero"));
         }
         if ![self.max_endpoints_per_slice, self.max_mirrored_endpoints].iter().all(|n| (1..=1000).contains(n))
         {
-            return Err(Error::Config("a slice must have room for 1 to 1000 endpoints"));
+            return Err(Error::Config("the maximum number of endpoints per EndpointSlice must be 1 to 1000"));
         }
         if self.legacy_token_period.is_zero() {
-            return Err(Error::Config("the period of legacy tokens is zero"));
+            return Err(Error::Config("the legacy token clean-up period is zero"));
         }
         self.recycler_templates.validate()?;
         self.autoscaling.validate()?;
         crate::nodeipam::Pool::all(self).map(|_| ())
     }
 
-    /// Whether a controller is to run.
+    /// Whether a controller is enabled.
     pub fn runs(&self, name: &str) -> bool {
         let is_meant = |word: &str| word == name || renamed(word) == Some(name);
         let off = self.controllers.iter().any(|word| word.strip_prefix('-').is_some_and(is_meant));

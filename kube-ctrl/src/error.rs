@@ -21,19 +21,19 @@ pub enum Error {
     /// The namespace is being deleted: nothing can be created in it, retrying is pointless.
     #[error("{}", .0.message)]
     Terminating(#[source] Box<Status>),
-    /// The server refused the request and will refuse it again unchanged: retry with back-off.
+    /// The server refused the request and will refuse it again unchanged: retry with backoff.
     #[error("{}", .0.message)]
     Rejected(#[source] Box<Status>),
-    /// The server could not be reached or is overloaded: retry with back-off.
+    /// The server could not be reached or is overloaded: retry with backoff.
     #[error("the API server is unavailable")]
     Unavailable(#[source] kube::Error),
     /// An object could not be decoded or lacks what every stored object has.
-    #[error("broken object: {0}")]
+    #[error("malformed object: {0}")]
     Broken(#[from] serde_json::Error),
     /// The configuration is not usable.
     #[error("invalid configuration: {0}")]
     Config(&'static str),
-    /// Work remains that only time or others can finish: retry with back-off.
+    /// Reconciliation has to wait for time to pass or for another component: requeue with backoff.
     #[error("{0}")]
     Pending(String),
 }

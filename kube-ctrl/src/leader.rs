@@ -1,8 +1,8 @@
-//! Leader election by Lease, compatible with client-go's: of all who ask for a lease, one works.
+//! Lease-based leader election, compatible with client-go's.
 //!
-//! A candidate that sees the lease held waits until it has not changed for a lease duration, measured on its own
-//! clock: clocks of different machines are never compared. It is that of [`kube_ctrl_informer::leader`], which
-//! programs without controllers can have alone.
+//! A candidate that finds the Lease held waits until it has been unchanged for a lease duration, measured on its own
+//! clock: clocks of different machines are never compared. This wraps [`kube_ctrl_informer::leader`], which programs
+//! without controllers can use directly.
 
 use crate::{Clock, Error, Result};
 use kube::Client;
@@ -13,20 +13,21 @@ use tokio_util::sync::CancellationToken;
 
 pub use kube_ctrl_informer::leader::Ended;
 
-/// Who asks for which lease.
+/// Leader election settings: the Lease, the candidate's identity and the timing.
+#[doc(alias = "LeaderElectionConfig")]
 #[derive(Clone, Debug)]
 pub struct LeaderConfig {
     /// The namespace of the lease. Default: `kube-system`.
     pub namespace: String,
     /// The name of the lease. Default: `kube-controller-manager`.
     pub name: String,
-    /// What tells this candidate from all others; must be unique. Default: empty, which is not valid.
+    /// The candidate's holder identity; must be unique. Default: empty, which is invalid.
     pub identity: String,
     /// How long others wait after the last renewal they saw. Default: 15 s.
     pub lease_duration: Duration,
     /// How long the leader tries to renew before it gives up. Default: 10 s.
     pub renew_deadline: Duration,
-    /// The pause between tries. Default: 2 s.
+    /// The interval between attempts. Default: 2 s.
     pub retry_period: Duration,
     /// The wall clock that times in the lease come from. Default: the machine's.
     pub clock: Clock,
@@ -69,14 +70,14 @@ impl LeaderConfig {
     }
 }
 
-/// Waits for the lease, then runs `lead` for as long as it is held.
+/// Acquires the Lease, then runs `lead` for as long as it is held.
 ///
-/// The token handed to `lead` is cancelled when the lease is lost or `shutdown` is; `lead` must then stop acting at
-/// once, and is dropped when it has not ended within a retry period. On the way out, the lease is released so that
-/// another can take over without waiting.
+/// The token passed to `lead` is cancelled when the Lease is lost or on `shutdown`; `lead` must then stop acting
+/// immediately, and is dropped if it has not returned within a retry period. On exit the Lease is released, so that
+/// another candidate can take over without waiting.
 ///
 /// # Errors
-/// [`Error::Config`] only; an API server that is away is retried.
+/// [`Error::Config`] only; an unreachable API server is retried.
 pub async fn run<F, W>(
     client: Client,
     config: LeaderConfig,

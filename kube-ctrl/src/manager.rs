@@ -14,10 +14,11 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The controllers of a cluster, in one process.
+/// Runs a cluster's controllers in one process, like kube-controller-manager.
 ///
-/// Each works as soon as the kinds are known that it watches itself. One whose kind the server does not have is named in a warning, holds up
-/// nobody, and works once the kind is there.
+/// Each controller starts as soon as its own informers have synced. If the API server does not serve a kind that a
+/// controller watches, a warning is logged, the other controllers are unaffected, and it starts once the kind is
+/// served.
 pub struct ControllerManager {
     client: Client,
     config: Config,
@@ -72,7 +73,7 @@ struct Waiting {
 }
 
 impl ControllerManager {
-    /// A manager that speaks to the cluster through `client`.
+    /// Creates a manager that uses `client` to reach the API server.
     pub fn new(client: Client, config: Config) -> Self {
         let (signers, eviction_rates) = (BTreeMap::new(), EvictionRates::default());
         let (accounts, metrics) = (None, Metrics::default());
@@ -90,59 +91,62 @@ impl ControllerManager {
         }
     }
 
-    /// Lets each controller act as the service account that upstream's has, so that it may do what its role says and no more. `client_of`
-    /// gets the account's name in `kube-system`, such as `deployment-controller`. The manager's own client then fills the caches, and does
-    /// all else only for the controller that makes tokens. Without this it does everything for everybody.
+    /// Runs each controller under the service account that it has upstream, limited to that account's RBAC permissions.
+    /// `client_of` gets the account's name in `kube-system`, such as `deployment-controller`. The manager's own client
+    /// is then used only for the informers and the token controller. Without this call it is used for everything.
+    #[doc(alias = "use-service-account-credentials")]
     #[must_use]
     pub fn acting_as(self, client_of: impl Fn(&str) -> Client + Send + Sync + 'static) -> Self {
         Self { accounts: Some(Arc::new(client_of)), ..self }
     }
 
-    /// Counts what the controllers do.
+    /// Records the controllers' metrics in `metrics`.
+    #[doc(alias = "with_metrics")]
     #[must_use]
     pub fn counting(self, metrics: Metrics) -> Self {
         Self { metrics, ..self }
     }
 
-    /// Decodes lists on the threads of this runtime, which has to outlast the manager: one that runs on a single thread starts sooner.
+    /// Decodes list responses on this runtime's threads, so that a manager on a single thread starts sooner. The
+    /// runtime must outlive the manager.
     #[must_use]
     pub fn decoding_on(self, runtime: Handle) -> Self {
         Self { decoders: Some(runtime), ..self }
     }
 
-    /// Signs certificates that were asked for and approved. Without an authority they are left to others.
+    /// Signs approved CSRs with this CA. Without a CA they are left to other signers.
     #[must_use]
     pub fn signing(self, authority: Authority) -> Self {
         Self { signers: SIGNERS.map(|name| (name.to_owned(), authority.clone())).into(), ..self }
     }
 
-    /// The same for one signer, such as `kubernetes.io/kubelet-serving`.
+    /// Signs the approved CSRs of one signer, such as `kubernetes.io/kubelet-serving`, with this CA.
     ///
     /// # Errors
-    /// [`Error::Config`] if it is none of the four that Kubernetes itself stands for.
+    /// [`Error::Config`] if it is not one of the four built-in signers.
     pub fn signing_for(mut self, signer: &str, authority: Authority) -> Result<Self> {
         if !SIGNERS.contains(&signer) {
-            return Err(Error::Config("the signer is none of Kubernetes' own"));
+            return Err(Error::Config("the signer name is not a built-in Kubernetes signer"));
         }
         self.signers.insert(signer.to_owned(), authority);
         Ok(self)
     }
 
-    /// Drives pods from failing nodes at these rates.
+    /// Sets the rates at which pods are evicted from unhealthy nodes.
     #[must_use]
     pub fn evicting(self, rates: EvictionRates) -> Self {
         Self { eviction_rates: rates, ..self }
     }
 
-    /// Also runs a controller of the caller's own, whatever [`Config::controllers`] says. `make` gets the caches that all controllers share,
-    /// and the controller starts once those are full that it has asked for. Of kinds that it asks for, the caches hold whole objects; of all
-    /// others what this crate's controllers read.
+    /// Adds a custom controller, regardless of [`Config::controllers`]. `make` gets the shared informers, and the
+    /// controller starts once those that it requested have synced. For kinds that it requests, the caches hold full
+    /// objects; for all others, only the fields that this crate's controllers read.
     #[must_use]
     pub fn with<R: Reconcile>(self, make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static) -> Self {
         self.with_account("", make)
     }
 
-    /// The same for a controller that acts as an account of its own, where [controllers do](ControllerManager::acting_as).
+    /// Adds a custom controller that runs under its own service account when [`ControllerManager::acting_as`] is used.
     #[must_use]
     pub fn with_account<R: Reconcile>(
         mut self,
@@ -157,7 +161,7 @@ impl ControllerManager {
         self
     }
 
-    /// Turns true when the controllers work, all but those whose kinds the server does not have.
+    /// Becomes true once the controllers are running, except those whose kinds the API server does not serve.
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
@@ -299,12 +303,16 @@ impl Waiting {
             let kinds =
                 Vec::from_iter(stable.iter().map(|kind| format!("{} {}", kind.api_version, kind.kind)))
                     .join(", ");
-            tracing::warn!(controller = self.name, kinds, "waiting for kinds that the server does not have");
+            tracing::warn!(
+                controller = self.name,
+                kinds,
+                "API server does not serve required kinds, delaying controller start"
+            );
         }
         let (within, shutdown) = (tasks.clone(), shutdown.clone());
         tasks.spawn(async move {
             if shutdown.run_until_cancelled(self.informers.synced()).await.is_some() {
-                tracing::info!(controller = self.name, "the kinds are there");
+                tracing::info!(controller = self.name, "informer caches synced, starting controller");
                 (self.start)(&within, &shutdown);
             }
         });

@@ -1,4 +1,5 @@
-//! Tells nodes how long they may rely on what they know of Secrets and config maps: the larger the cluster, the longer.
+//! Sets each node's TTL annotation, which tells the kubelet how long it may cache Secrets and ConfigMaps. The TTL grows
+//! with the cluster's size.
 
 use crate::Result;
 use crate::runner::{Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
@@ -22,7 +23,7 @@ pub struct TtlController {
 }
 
 impl TtlController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { nodes: informers.get(), step: Mutex::default() }
     }

@@ -1,4 +1,4 @@
-//! Tells users whose claim has grown that its volume is up to whoever provisioned it.
+//! Tells users whose PVC was expanded that resizing the volume is up to its provisioner.
 
 use crate::Result;
 use crate::runner::{Informer, Informers, Key, Note, Plan, Reconcile, Severity, Wiring, reference};
@@ -14,7 +14,7 @@ pub struct VolumeExpansionController {
 }
 
 impl VolumeExpansionController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { claims: informers.get() }
     }

@@ -1,9 +1,11 @@
-//! Attaches the volumes of CSI drivers to the nodes whose pods use them, and detaches them when nobody does any more.
+//! Attaches CSI volumes to the nodes whose pods use them, and detaches them once they are unused.
 //!
-//! What is wanted is a `VolumeAttachment`, which the driver's attacher fulfils. A driver whose `CSIDriver` says that nothing is to be attached
-//! gets none, nor does a node whose agent attaches by itself. A node's status tells what is attached, so that its agent may mount it; it says
-//! so no more before a detachment begins, in a write that fails if the agent has begun to use the volume meanwhile. What the agent still has
-//! mounted stays attached, unless its node is out of service, or is not ready and nobody has wanted the volume there for six minutes.
+//! The controller creates a `VolumeAttachment`, which the driver's external attacher fulfils. It creates none if the
+//! `CSIDriver` requires no attach, or if the node's kubelet attaches volumes itself. The node's status lists the
+//! attached volumes, so that the kubelet may mount them. A volume is removed from that list before it is detached, in a
+//! write that fails if the kubelet has started to use the volume meanwhile. A volume that the kubelet still has mounted
+//! stays attached, unless the node is out of service, or is not ready and no pod has needed the volume there for six
+//! minutes (force detach).
 
 mod levels;
 mod plan;
@@ -58,7 +60,7 @@ struct Memory {
     told: BTreeSet<String>,
 }
 
-/// A node, and what is and should be attached to it.
+/// A node with its actual and desired volume attachments.
 #[derive(Debug)]
 pub struct View {
     name: String,
@@ -91,7 +93,7 @@ struct Present {
 }
 
 impl AttachDetachController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, clock: Clock) -> Self {
         let (pods, attachments): (Informer<Pod>, Informer<VolumeAttachment>) =
             (informers.get(), informers.get());
@@ -114,7 +116,7 @@ impl AttachDetachController {
         }
     }
 
-    /// The same with the clock and the patience of a configuration.
+    /// Creates the attach/detach controller with the clock and the force-detach timeout of `config`.
     pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
         Self { patience: config.force_detach_after, ..Self::new(informers, config.clock) }
     }

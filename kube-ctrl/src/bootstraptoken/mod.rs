@@ -1,5 +1,5 @@
-//! Bootstrap tokens: `cluster-info`, which everybody may read, is signed with each of them, so that whoever joins knows the cluster by his
-//! token; and those that have expired are deleted.
+//! Bootstrap tokens: signs the public `cluster-info` ConfigMap with each token, so that a joining node can verify the
+//! cluster with its token, and deletes expired tokens.
 
 #[cfg(test)]
 mod tests;
@@ -75,7 +75,7 @@ fn sign(content: &str, id: &str, key: &str) -> String {
 }
 
 impl BootstrapSigner {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, clock: Clock) -> Self {
         Self { maps: informers.get(), secrets: informers.get(), clock }
     }
@@ -129,7 +129,7 @@ impl Reconcile for BootstrapSigner {
 }
 
 impl TokenCleaner {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { secrets: informers.get() }
     }

@@ -25,7 +25,8 @@ const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
 /// `id-ce-subjectAltName`.
 const OTHER_NAMES: [u64; 4] = [2, 5, 29, 17];
 
-/// A certificate authority with its key. Cheap to clone; the key is in no log.
+/// A certificate authority (CA) with its private key. Cheap to clone; the key is never logged.
+#[doc(alias("CA", "CertificateAuthority"))]
 #[derive(Clone)]
 pub struct Authority {
     inner: Arc<Inner>,
@@ -46,12 +47,12 @@ impl fmt::Debug for Authority {
 }
 
 impl Authority {
-    /// The authority of this certificate and its private key, PKCS#8 or, of RSA, PKCS#1; both PEM.
+    /// Loads a CA from its certificate and private key, both PEM. The key is PKCS#8, or PKCS#1 for RSA.
     ///
     /// # Errors
-    /// [`Error::Config`] if one of them is something else.
+    /// [`Error::Config`] if the certificate or the key is invalid.
     pub fn new(cert_pem: &str, key_pem: &str) -> Result<Self> {
-        let wrong = || Error::Config("the signing authority is no certificate with its key");
+        let wrong = || Error::Config("invalid signing CA certificate or private key");
         let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| wrong())?;
         let (_, cert) = X509Certificate::from_der(&pem.contents).map_err(|_| wrong())?;
         let key = match x509_parser::pem::parse_x509_pem(key_pem.as_bytes()) {
@@ -66,7 +67,8 @@ impl Authority {
         Ok(Self { inner: Arc::new(Inner { issuer, subject, ends }), longest: YEAR })
     }
 
-    /// Signs for at most this time, instead of a year.
+    /// Sets the maximum validity of signed certificates. Default: one year.
+    #[doc(alias = "cluster-signing-duration")]
     #[must_use]
     pub fn for_at_most(self, longest: Duration) -> Self {
         Self { longest: SignedDuration::try_from(longest).unwrap_or(SignedDuration::MAX), ..self }
@@ -74,7 +76,7 @@ impl Authority {
 
     /// The certificate that a request asks for, PEM, or why there is none.
     pub(super) fn answer(&self, csr: &Csr, now: Timestamp) -> Result<String, String> {
-        let request = Request::read(&csr.spec.request.0).ok_or("unable to parse the request")?;
+        let request = Request::read(&csr.spec.request.0).ok_or("unable to parse the CSR")?;
         let usages = csr.spec.usages.as_deref().unwrap_or_default();
         request.check(&csr.spec.signer_name, usages)?;
         if now >= self.inner.ends {

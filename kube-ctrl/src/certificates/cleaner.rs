@@ -11,15 +11,15 @@ use std::time::Duration;
 const HOUR: SignedDuration = SignedDuration::from_hours(1);
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
-/// The controller `certificatesigningrequest-cleaner-controller`: a request is deleted an hour after it was answered, or a day after it was
-/// made or approved and nobody did.
+/// The controller `certificatesigningrequest-cleaner-controller`: deletes a CSR an hour after it was issued, denied or
+/// failed, or a day after it was created or approved if nothing followed.
 #[derive(Debug)]
 pub struct CsrCleaner {
     requests: Informer<Csr>,
 }
 
 impl CsrCleaner {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { requests: informers.get() }
     }

@@ -1,8 +1,8 @@
-//! Certificate signing requests: who may have one without being asked, what it says, and when a request is forgotten.
+//! Approves, signs and cleans up CertificateSigningRequests (CSRs).
 //!
-//! Requests of nodes for client certificates are approved if the API server says that the requester may have one; those for serving
-//! certificates if a [`ServingApprover`] runs; all others wait for a person or another controller. Approved ones are signed with the
-//! cluster's [`Authority`], if there is one, for the four signers that Kubernetes itself stands for; each of them may have its own.
+//! Kubelet client CSRs are auto-approved if the API server authorizes the requester; kubelet serving CSRs if a
+//! [`ServingApprover`] runs. All others wait for manual approval or another controller. Approved CSRs for the four
+//! built-in signers are signed with the cluster's CA ([`Authority`]), if there is one; each signer may have its own CA.
 
 mod authority;
 mod cleaner;
@@ -46,7 +46,7 @@ pub struct CsrSigner {
     clock: Clock,
 }
 
-/// A request and what is to be said about it.
+/// A CSR and the update to write to it.
 #[derive(Debug)]
 pub struct Answer {
     request: Arc<Csr>,
@@ -79,7 +79,7 @@ fn answer(view: &Answer) -> Plan {
 }
 
 impl CsrApprover {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { informers: informers.clone(), requests: informers.get() }
     }
@@ -138,7 +138,7 @@ impl Reconcile for CsrApprover {
             }
         }
         // Rights may be given later.
-        Err(Error::Pending(format!("the requester of {key} may not have a certificate by itself")))
+        Err(Error::Pending(format!("the requester of CSR {key} is not authorized for auto-approval")))
     }
 
     fn plan(&self, view: &Answer, now: Timestamp) -> Plan {
@@ -149,7 +149,7 @@ impl Reconcile for CsrApprover {
 }
 
 impl CsrSigner {
-    /// A controller that signs with this authority. Without an authority it leaves all requests to others.
+    /// Creates a controller that signs CSRs with this CA. Without a CA it leaves all CSRs to other signers.
     pub fn new(informers: &Arc<Informers>, authority: Option<Authority>, clock: Clock) -> Self {
         let for_all = |authority: Authority| SIGNERS.map(|name| (name.to_owned(), authority.clone()));
         Self::over(informers, authority.into_iter().flat_map(for_all).collect(), clock)

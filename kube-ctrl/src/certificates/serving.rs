@@ -20,14 +20,15 @@ use std::sync::Arc;
 use x509_parser::extensions::{GeneralName, SubjectAlternativeName};
 use x509_parser::prelude::FromDer;
 
-/// Approves the serving certificates that nodes ask for. It is none of upstream's controllers, which leave these requests to people; add it with
+/// Auto-approves kubelet serving CSRs. Upstream has no such controller and leaves them to manual approval; add it with
 /// [`ControllerManager::with_account`](crate::ControllerManager::with_account).
 ///
-/// A node gets a certificate for its own name and for what its Node object has as `InternalIP`, `ExternalIP` or `Hostname`, and no older one
-/// has. Names of the types `Hostname`, `InternalDNS` and `ExternalDNS` count as far as they continue its own (`n1.example.internal` for `n1`),
-/// because a node writes itself what it is called. Since such a certificate is from the cluster's authority, it must not be good for passing
-/// for others: what names the API server, a Service or the load balancer of one, or is on the API server's machine, is left to a person, as
-/// is everything else that does not fit.
+/// A node gets a certificate for its own name and for the `InternalIP`, `ExternalIP` and `Hostname` addresses of its
+/// Node object that no older Node has. Names of type `Hostname`, `InternalDNS` and `ExternalDNS` count only if they
+/// extend the node's name (`n1.example.internal` for `n1`), because a kubelet reports its own addresses. The
+/// certificate is signed by the cluster CA, so it must not allow impersonation: a CSR that names the API server, a
+/// Service or its load balancer, or that comes from the API server's machine, needs manual approval, as does any other
+/// that does not match.
 #[derive(Debug)]
 pub struct ServingApprover {
     informers: Arc<Informers>,
@@ -37,7 +38,7 @@ pub struct ServingApprover {
 }
 
 impl ServingApprover {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (requests, nodes, services) = (informers.get(), informers.get(), informers.get());
         Self { informers: informers.clone(), requests, nodes, services }
@@ -82,12 +83,13 @@ impl Reconcile for ServingApprover {
         let Some(request) = self.requests.get(key).filter(undecided) else { return Ok(None) };
         let Some(name) = requester(&request) else { return Ok(None) };
         let node = self.nodes.get(&Key::cluster(name));
-        let node = node.ok_or_else(|| Error::Pending(format!("the node {name} is not known yet")))?;
+        let node =
+            node.ok_or_else(|| Error::Pending(format!("node {name} is not in the informer cache yet")))?;
         let servers = self.servers().await?;
         let (nodes, services) = (self.nodes.list(), self.services.list());
         // Its addresses may be known later.
         refusal(&request, &node, Holders { nodes: &nodes, services: &services }, &servers)
-            .map_or(Ok(()), |why| Err(Error::Pending(format!("{key} waits for a person: {why}"))))?;
+            .map_or(Ok(()), |why| Err(Error::Pending(format!("CSR {key} needs manual approval: {why}"))))?;
         Ok(Some(Answer { request, subresource: "approval", status: json!(null) }))
     }
 
@@ -107,25 +109,26 @@ fn requester(request: &Csr) -> Option<&str> {
 /// Why this is not the node's own name and addresses, and nobody else's.
 fn refusal(request: &Csr, node: &Node, holders: Holders<'_>, servers: &BTreeSet<IpAddr>) -> Option<String> {
     let usages = request.spec.usages.as_deref().unwrap_or_default();
-    let Some(asked) = Request::read(&request.spec.request.0) else { return Some("it is no request".into()) };
+    let Some(asked) = Request::read(&request.spec.request.0) else {
+        return Some("the CSR cannot be parsed".into());
+    };
     if let Err(why) = asked.check(KUBELET_SERVING, usages) {
         return Some(why);
     }
     if request.spec.username.as_deref() != Some(&asked.common_name) {
-        return Some(format!("it is for {:?}, who is somebody else", asked.common_name));
+        return Some(format!("common name {:?} is not the requester", asked.common_name));
     }
     if let Some(server) = ips(node).find(|ip| servers.contains(ip)) {
         return Some(format!("the API server is at {server}"));
     }
     let other_names = asked.other_names.as_deref().unwrap_or_default();
     let Ok((_, names)) = SubjectAlternativeName::from_der(other_names) else {
-        return Some("its names cannot be read".into());
+        return Some("the subject alternative names cannot be parsed".into());
     };
     names.general_names.iter().find_map(|asked| match asked {
         GeneralName::DNSName(asked) => holders.doubt_name(asked, node),
-        GeneralName::IPAddress(bytes) => {
-            ip(bytes).map_or(Some("an address cannot be read".into()), |ip| holders.doubt_ip(ip, node))
-        }
+        GeneralName::IPAddress(bytes) => ip(bytes)
+            .map_or(Some("an IP address SAN cannot be parsed".into()), |ip| holders.doubt_ip(ip, node)),
         other => Some(format!("{other} is not the node's own name")),
     })
 }

@@ -16,7 +16,8 @@ use std::time::Duration;
 
 const SHUT_DOWN: &str = "node.cloudprovider.kubernetes.io/shutdown";
 
-/// The controller `cloud-node-lifecycle-controller`. A node that is ready has a machine; only of others the cloud is asked.
+/// The controller `cloud-node-lifecycle-controller`. It queries the cloud provider only for nodes that are not ready,
+/// since a ready node has an instance.
 #[derive(Debug)]
 pub struct CloudNodeLifecycleController {
     nodes: Informer<Node>,
@@ -24,7 +25,7 @@ pub struct CloudNodeLifecycleController {
     period: Duration,
 }
 
-/// A node, and its machine if the cloud was asked for it.
+/// A node, and its instance if the cloud provider was queried.
 #[derive(Debug)]
 pub struct View {
     pub(super) node: Arc<Node>,
@@ -40,7 +41,7 @@ pub(super) enum Machine {
 }
 
 impl CloudNodeLifecycleController {
-    /// A controller that asks about each node that is not ready once in a period.
+    /// Creates a controller that checks each node that is not ready once per period.
     pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, period: Duration) -> Self {
         Self { nodes: informers.get(), cloud, period }
     }

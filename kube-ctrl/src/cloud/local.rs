@@ -13,11 +13,11 @@ use std::sync::Arc;
 /// How many addresses of a range are looked at for a free one.
 const MOST: usize = 1 << 16;
 
-/// Gives each service an address of a range.
+/// A load balancer provider that assigns each Service an IP from a CIDR.
 ///
-/// Nothing is set up for it: the address comes with the mode `VIP`, for which every kube-proxy leads packets to the service's pods. They have to
-/// reach a node first, which those of the node itself do; for others the range needs a route. The services are the record of who has which
-/// address, so that there is nothing to lose.
+/// Nothing is provisioned: the IP has `ipMode: VIP`, so every kube-proxy forwards its traffic to the Service's pods.
+/// Packets must reach a node first. Those from a node do; other clients need a route to the CIDR. The Services
+/// themselves record the assignments, so there is no state to lose.
 #[derive(Debug)]
 pub struct LocalBalancers {
     services: Informer<Service>,
@@ -43,7 +43,7 @@ fn uid(service: &Service) -> String {
 }
 
 impl LocalBalancers {
-    /// Balancers with the addresses of a range, for the services of this informer.
+    /// Creates a provider that assigns IPs from `range` to the Services of this informer.
     pub fn new(services: Informer<Service>, range: IpNet) -> Self {
         Self { services, range, given: Mutex::default() }
     }
@@ -70,14 +70,15 @@ impl LocalBalancers {
         let asked = service.spec.as_ref().and_then(|spec| spec.load_balancer_ip.as_ref());
         let address = match asked.filter(|asked| !asked.is_empty()) {
             Some(asked) => {
-                let wrong =
-                    || CloudError::Failed(format!("the address {asked} is taken or not in {}", self.range));
+                let wrong = || {
+                    CloudError::Failed(format!("load balancer IP {asked} is in use or not in {}", self.range))
+                };
                 asked.parse().ok().filter(is_free).ok_or_else(wrong)?
             }
             None => {
                 let had = given.get(&own).copied().into_iter().chain(addresses(service));
                 let free = had.chain(self.range.hosts().take(MOST)).find(is_free);
-                free.ok_or_else(|| CloudError::Failed(format!("no address of {} is free", self.range)))?
+                free.ok_or_else(|| CloudError::Failed(format!("no free load balancer IP in {}", self.range)))?
             }
         };
         given.insert(own, address);

@@ -7,9 +7,11 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// A cloud that does everything at once and in memory, unless it was told to fail.
+/// A fake, in-memory cloud provider. Every call succeeds immediately unless a failure was injected.
 ///
-/// Its machines are those that [`MemoryCloud::start`] was called for. Load balancers get addresses of 203.0.113.0/24, which is for examples.
+/// Its instances are those added with [`MemoryCloud::start`]. Load balancers get IPs from the documentation range
+/// 203.0.113.0/24.
+#[doc(alias = "FakeCloud")]
 #[derive(Debug, Default)]
 pub struct MemoryCloud {
     state: Mutex<State>,
@@ -24,17 +26,17 @@ struct State {
 }
 
 impl MemoryCloud {
-    /// Has a machine for the node of this name, or another one than before.
+    /// Adds or replaces the instance of the named node.
     pub fn start(&self, node: &str, instance: Instance) {
         self.state.lock().instances.insert(node.to_owned(), instance);
     }
 
-    /// Loses the machine of a node.
+    /// Removes a node's instance.
     pub fn stop(&self, node: &str) {
         self.state.lock().instances.remove(node);
     }
 
-    /// Answers the next calls with these errors, one each.
+    /// Injects failures: the next calls return these errors, one each.
     pub fn fail(&self, failures: impl IntoIterator<Item = CloudError>) {
         self.state.lock().failures.extend(failures);
     }
@@ -44,7 +46,7 @@ impl MemoryCloud {
         self.state.lock().balancers.clone()
     }
 
-    /// The routes there are.
+    /// The existing routes.
     pub fn known_routes(&self) -> BTreeSet<Route> {
         self.state.lock().routes.clone()
     }

@@ -1,7 +1,8 @@
-//! What a cluster gets from the cloud it runs in: who its nodes are, load balancers, and routes between pod networks.
+//! The cloud-controller-manager's controllers: node initialization and lifecycle, load balancers, and routes to pod
+//! CIDRs.
 //!
-//! The cloud is a [`CloudProvider`], which offers as much of it as it has. Two come with this crate: [`MemoryCloud`] for tests, whose answers
-//! can be made to fail, and [`LocalBalancers`], which gives services addresses on this machine.
+//! A [`CloudProvider`] implements the parts that its cloud supports. This crate has two: [`MemoryCloud`] for tests,
+//! with failure injection, and [`LocalBalancers`], which assigns load balancer IPs on this machine.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -49,17 +50,17 @@ use std::time::Duration;
 /// The account of those controllers that write nodes.
 const NODES: &str = "node-controller";
 
-/// Settings of the controllers of a cloud.
+/// Settings of the cloud controllers.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CloudConfig {
-    /// How often nodes that are not ready are looked for in the cloud. Default: 5 s.
+    /// How often the cloud provider is queried for nodes that are not ready. Default: 5 s.
     pub node_monitor_period: Duration,
-    /// How often the addresses of nodes are brought up to date. Default: 5 min.
+    /// How often node addresses are updated. Default: 5 min.
     pub node_status_period: Duration,
-    /// How often routes are compared. Default: 10 s.
+    /// How often routes are reconciled. Default: 10 s.
     pub route_period: Duration,
-    /// The ranges of pod networks: routes elsewhere are somebody else's. Default: none, which leaves all routes alone.
+    /// The cluster's pod CIDRs; routes outside them are not managed. Default: none, which leaves all routes alone.
     pub cluster_cidrs: Vec<IpNet>,
 }
 
@@ -74,7 +75,7 @@ impl Default for CloudConfig {
     }
 }
 
-/// Lets a manager run the controllers for all that the cloud offers.
+/// Adds to a manager the controllers for everything that the cloud provider supports.
 #[must_use]
 pub fn attach(
     mut manager: ControllerManager,

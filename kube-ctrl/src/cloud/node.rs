@@ -24,7 +24,7 @@ pub struct CloudNodeController {
     period: Duration,
 }
 
-/// A node and its machine.
+/// A node and its cloud instance.
 #[derive(Debug)]
 pub struct View {
     pub(super) node: Arc<Node>,
@@ -32,7 +32,7 @@ pub struct View {
 }
 
 impl CloudNodeController {
-    /// A controller that brings addresses up to date once in a period.
+    /// Creates a controller that updates node addresses once per period.
     pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, period: Duration) -> Self {
         Self { nodes: informers.get(), cloud, period }
     }
@@ -40,9 +40,9 @@ impl CloudNodeController {
 
 /// The machine of a node; `None` if it is gone.
 pub(super) async fn find(cloud: &dyn CloudProvider, node: &Node) -> Result<Option<Instance>> {
-    let failed = |why: &dyn Display| Error::Pending(format!("the cloud {}: {why}", cloud.name()));
+    let failed = |why: &dyn Display| Error::Pending(format!("cloud provider {}: {why}", cloud.name()));
     // Who knows no machines can't say that one is gone.
-    let instances = cloud.instances().ok_or_else(|| failed(&"it has no machines"))?;
+    let instances = cloud.instances().ok_or_else(|| failed(&"instances are not supported"))?;
     instances.find(node).await.map_err(|error| failed(&error))
 }
 
@@ -65,9 +65,10 @@ impl Reconcile for CloudNodeController {
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
         match find(self.cloud.as_ref(), &node).await? {
             Some(instance) => Ok(Some(View { node, instance })),
-            None => {
-                Err(Error::Pending(format!("the cloud {} does not know the node {key}", self.cloud.name())))
-            }
+            None => Err(Error::Pending(format!(
+                "cloud provider {} has no instance for node {key}",
+                self.cloud.name()
+            ))),
         }
     }
 

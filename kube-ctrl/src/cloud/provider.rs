@@ -8,30 +8,32 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Why a cloud has not done what it was asked for.
+/// Why a cloud provider call did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CloudError {
-    /// It failed; the text is for the user. It is asked again, each time later.
+    /// The call failed; the message is shown to the user. It is retried with backoff.
     #[error("{0}")]
     Failed(String),
-    /// It is not done yet. It is asked again after this time.
+    /// The operation is still in progress. It is retried after this delay.
+    #[doc(alias = "RetryError")]
     #[error("{0}")]
     NotYet(String, Duration),
-    /// Another controller does that, and is left alone.
+    /// Another controller implements this operation, so it is skipped.
+    #[doc(alias = "ImplementedElsewhere")]
     #[error("implemented by alternate to cloud provider")]
     Elsewhere,
 }
 
-/// A cloud, with as much as it offers. What a cloud does not have, a method answers `None` for.
+/// A cloud provider. The accessor of an interface that the cloud does not support returns `None`.
 ///
-/// Every method of every part may be called again after it has succeeded, failed or been given up half-way, and then does what is left to do.
-/// Calls about one node or service come one after the other.
+/// Every method of every interface must be idempotent: it may be called again after it succeeded, failed or was
+/// cancelled, and then does the remaining work. Calls for one node or Service are serialized.
 pub trait CloudProvider: Debug + Send + Sync + 'static {
-    /// Its name, as in `NAME://INSTANCE`.
+    /// The provider's name, as in the provider ID `NAME://INSTANCE`.
     fn name(&self) -> &str;
 
-    /// The machines that nodes run on, and their zones.
+    /// The instances that nodes run on, and their zones.
     fn instances(&self) -> Option<&dyn Instances> {
         None
     }
@@ -41,19 +43,19 @@ pub trait CloudProvider: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Routes to pod networks.
+    /// Routes to pod CIDRs.
     fn routes(&self) -> Option<&dyn Routes> {
         None
     }
 }
 
-/// The machine of a node.
+/// The cloud instance that a node runs on.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Instance {
-    /// What `spec.providerID` says: `NAME://INSTANCE`.
+    /// The value of `spec.providerID`: `NAME://INSTANCE`.
     pub provider_id: String,
-    /// Its size and make, as the cloud calls them; may be empty.
+    /// The provider's instance type; may be empty.
     pub instance_type: String,
     /// Its addresses.
     pub addresses: Vec<NodeAddress>,
@@ -63,44 +65,46 @@ pub struct Instance {
     pub region: String,
     /// Further labels for the node.
     pub labels: BTreeMap<String, String>,
-    /// Whether it is there and switched off.
+    /// Whether the instance exists but is shut down.
     pub is_shut_down: bool,
 }
 
-/// Machines.
+/// Looks up cloud instances.
 #[async_trait]
 pub trait Instances: Send + Sync {
-    /// The machine of a node: by `spec.providerID`, or by its name while it has none. `None` says that it is gone for ever, and the node is deleted.
+    /// Finds a node's instance by `spec.providerID`, or by name while it has none. `None` means that the instance is
+    /// gone permanently, and the node is deleted.
     async fn find(&self, node: &Node) -> Result<Option<Instance>, CloudError>;
 }
 
 /// Load balancers, one for each service.
 #[async_trait]
 pub trait LoadBalancers: Send + Sync {
-    /// Whether a service that was never handed to this cloud has its load balancer from somebody else, and is left alone. By default none has.
+    /// Whether a Service that was never passed to this provider gets its load balancer elsewhere, and is skipped.
+    /// Default: false.
     fn is_elsewhere(&self, _service: &Service) -> bool {
         false
     }
 
-    /// Makes a service's load balancer, or changes it to what the service says, over these nodes; answers where it is reached.
+    /// Creates or updates a Service's load balancer with these nodes as backends, and returns its status.
     async fn ensure(&self, service: &Service, nodes: &[Arc<Node>]) -> Result<LoadBalancerStatus, CloudError>;
 
-    /// Takes a service's load balancer away. That there is none is fine.
+    /// Deletes a Service's load balancer. Succeeds if there is none.
     async fn remove(&self, service: &Service) -> Result<(), CloudError>;
 }
 
-/// A way to the pods of a node.
+/// A route to a node's pod CIDR.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Route {
-    /// The name of the node; empty for a route that leads nowhere any more.
+    /// The target node's name; empty for a blackhole route.
     pub node: String,
-    /// The pods' addresses.
+    /// The pod CIDR.
     pub destination: IpNet,
 }
 
 impl Route {
-    /// A way to these addresses through a node.
+    /// Creates a route to `destination` via a node.
     pub fn new(node: impl Into<String>, destination: IpNet) -> Self {
         Self { node: node.into(), destination }
     }
@@ -112,9 +116,9 @@ pub trait Routes: Send + Sync {
     /// All routes of the cluster.
     async fn list(&self) -> Result<Vec<Route>, CloudError>;
 
-    /// Makes a route.
+    /// Creates a route.
     async fn create(&self, route: &Route) -> Result<(), CloudError>;
 
-    /// Removes a route that [`Routes::list`] has named.
+    /// Deletes a route that [`Routes::list`] returned.
     async fn delete(&self, route: &Route) -> Result<(), CloudError>;
 }

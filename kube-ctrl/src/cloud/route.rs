@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const CONDITION: &str = "NetworkUnavailable";
 
-/// The controller `node-route-controller`. It has one key, as a route is right or wrong only among all others.
+/// The controller `node-route-controller`. It has a single key, because routes can only be reconciled together.
 #[derive(Debug)]
 pub struct RouteController {
     nodes: Informer<Node>,
@@ -23,12 +23,12 @@ pub struct RouteController {
     period: Duration,
 }
 
-/// The nodes, and why each cannot be reached if it cannot.
+/// The nodes, each with the reason why it is unreachable, if it is.
 #[derive(Debug)]
 pub struct View(pub(super) Vec<(Arc<Node>, Option<String>)>);
 
 impl RouteController {
-    /// A controller for routes into the ranges that the configuration names.
+    /// Creates a controller for routes within the configured cluster CIDRs.
     pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, config: &CloudConfig) -> Self {
         let (cidrs, period) = (config.cluster_cidrs.clone(), config.route_period);
         Self { nodes: informers.get(), cloud, cidrs, period }
@@ -76,15 +76,16 @@ impl Reconcile for RouteController {
     /// Makes and removes routes, too.
     async fn observe(&self, _: &Key) -> Result<Option<View>> {
         let Some(routes) = self.cloud.routes() else { return Ok(None) };
-        let pending =
-            |error: CloudError| Error::Pending(format!("the routes of {}: {error}", self.cloud.name()));
+        let pending = |error: CloudError| {
+            Error::Pending(format!("failed to list routes of cloud provider {}: {error}", self.cloud.name()))
+        };
         let (known, nodes) = (routes.list().await.map_err(pending)?, self.nodes.list());
         let (new, stale) = difference(&known, &nodes, &self.cidrs);
         let mut failures = BTreeMap::new();
         // An address leads to one place: the old way goes first.
         for route in &stale {
             if let Err(error) = routes.delete(route).await {
-                tracing::warn!(node = route.node, destination = %route.destination, %error, "cannot delete a route");
+                tracing::warn!(node = route.node, destination = %route.destination, %error, "failed to delete cloud route");
             }
         }
         for route in &new {

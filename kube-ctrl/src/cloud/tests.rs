@@ -113,7 +113,7 @@ async fn every_service_has_an_address_of_its_own() {
     for wrong in ["192.0.2.1", "192.0.3.1", "x"] {
         assert_eq!(
             ensure(asked(wrong)).await,
-            Err(format!("the address {wrong} is taken or not in 192.0.2.0/29"))
+            Err(format!("load balancer IP {wrong} is in use or not in 192.0.2.0/29"))
         );
     }
 }

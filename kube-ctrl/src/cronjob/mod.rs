@@ -1,6 +1,7 @@
-//! Starts the jobs of each CronJob when its schedule says so.
+//! Creates the Jobs of each CronJob on schedule.
 //!
-//! A job's name follows from the time that it was due, so that no crash starts one twice. Schedules without a time zone are in UTC.
+//! A Job's name is derived from its scheduled time, so a crash never starts one twice. Schedules without a time zone
+//! are in UTC.
 
 mod plan;
 mod schedule;
@@ -23,7 +24,7 @@ pub struct CronJobController {
     jobs: Informer<Job>,
 }
 
-/// What the plan for one CronJob looks at.
+/// The observed state of one CronJob.
 #[derive(Debug)]
 pub struct View {
     cron: Arc<CronJob>,
@@ -32,7 +33,7 @@ pub struct View {
 }
 
 impl CronJobController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let jobs: Informer<Job> = informers.get();
         jobs.index(BY_CONTROLLER, claim::controller_words);

@@ -1,6 +1,7 @@
-//! Keeps a pod of each DaemonSet on every node that it fits.
+//! Runs a pod of each DaemonSet on every eligible node.
 //!
-//! The scheduler binds the pods; each is made for one node by its affinity. They tolerate what a node is tainted with when it is in trouble.
+//! Each pod is pinned to its node by node affinity and bound by the scheduler. The pods tolerate the node condition
+//! taints.
 
 mod backoff;
 mod node;
@@ -34,7 +35,7 @@ pub struct DaemonSetController {
     failures: backoff::Failures,
 }
 
-/// What the plan for one DaemonSet looks at.
+/// The observed state of one DaemonSet.
 #[derive(Debug)]
 pub struct View {
     set: Arc<DaemonSet>,
@@ -48,7 +49,7 @@ pub struct View {
 }
 
 impl DaemonSetController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (pods, revisions): (Informer<Pod>, Informer<ControllerRevision>) =
             (informers.get(), informers.get());

@@ -32,7 +32,7 @@ pub struct DeploymentController {
     pods: Informer<Pod>,
 }
 
-/// What the plan for one Deployment looks at.
+/// The observed state of one Deployment.
 #[derive(Debug)]
 pub struct View {
     deployment: Arc<Deployment>,
@@ -44,7 +44,7 @@ pub struct View {
 }
 
 impl DeploymentController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (sets, pods): (Informer<ReplicaSet>, Informer<Pod>) = (informers.get(), informers.get());
         sets.index(BY_CONTROLLER, claim::controller_words);

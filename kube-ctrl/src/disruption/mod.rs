@@ -1,6 +1,6 @@
-//! Tells in the status of each PodDisruptionBudget how many of its pods may be taken away now.
+//! Maintains the status of each PodDisruptionBudget (PDB): how many disruptions are currently allowed.
 //!
-//! It also takes back the mark that a pod is about to be taken away, where nothing has come of it for two minutes.
+//! It also resets a pod's stale `DisruptionTarget` condition if the pod has not been deleted within two minutes.
 
 mod plan;
 mod scale;
@@ -16,6 +16,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use std::sync::Arc;
 
 /// The controller `disruption-controller`.
+#[doc(alias("PDB", "PodDisruptionBudget"))]
 #[derive(Debug)]
 pub struct DisruptionController {
     budgets: Informer<PodDisruptionBudget>,
@@ -23,7 +24,7 @@ pub struct DisruptionController {
     owners: scale::Owners,
 }
 
-/// What a plan looks at.
+/// The observed state for one key of the disruption controller.
 #[derive(Debug)]
 pub struct View(Seen);
 
@@ -39,7 +40,7 @@ enum Seen {
 const POD: char = '/';
 
 impl DisruptionController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { budgets: informers.get(), pods: informers.get(), owners: scale::Owners::new(informers) }
     }

@@ -1,4 +1,4 @@
-//! Keeps the Endpoints object of each service with a selector equal to the pods it selects.
+//! Syncs the Endpoints object of each Service that has a selector with the pods it selects.
 
 mod plan;
 #[cfg(test)]

@@ -14,7 +14,7 @@ pub struct EndpointsController {
     pods: Informer<Pod>,
 }
 
-/// A service, or the endpoints left of one.
+/// A Service, or the leftover Endpoints of a deleted one.
 #[derive(Debug)]
 pub enum View {
     /// The service is gone.
@@ -24,7 +24,7 @@ pub enum View {
 }
 
 impl EndpointsController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { keeper: Keeper::new(informers), pods: informers.get() }
     }

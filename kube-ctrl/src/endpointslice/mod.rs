@@ -1,4 +1,4 @@
-//! Keeps the EndpointSlices of each service with a selector equal to the pods it selects.
+//! Syncs the EndpointSlices of each Service that has a selector with the pods it selects.
 
 mod hints;
 mod plan;
@@ -50,7 +50,7 @@ pub struct View {
 }
 
 impl EndpointSliceController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let slices: Informer<EndpointSlice> = informers.get();
         slices.index(BY_SERVICE, |slice| {

@@ -1,4 +1,4 @@
-//! Gives hand-written Endpoints the slices that traffic follows.
+//! Mirrors custom Endpoints to EndpointSlices, which proxies route by.
 
 mod plan;
 #[cfg(test)]
@@ -20,8 +20,8 @@ const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// Endpoints that are somebody's lock and lead nowhere.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 
-/// The controller `endpointslice-mirroring-controller`. Endpoints of a service with a selector are not hand-written, and have slices of
-/// another controller.
+/// The controller `endpointslice-mirroring-controller`. It skips Services with a selector, whose slices the
+/// EndpointSlice controller manages.
 #[derive(Debug)]
 pub struct EndpointSliceMirroringController {
     services: Informer<Service>,
@@ -38,7 +38,7 @@ pub struct View {
 }
 
 impl EndpointSliceMirroringController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let slices: Informer<EndpointSlice> = informers.get();
         slices.index(BY_SERVICE, |slice| {
@@ -47,7 +47,7 @@ impl EndpointSliceMirroringController {
         Self { services: informers.get(), endpoints: informers.get(), slices, capacity: CAPACITY }
     }
 
-    /// The same with the capacity of a configuration.
+    /// Creates the mirroring controller with the endpoint limit of `config`.
     pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
         Self { capacity: config.max_mirrored_endpoints, ..Self::new(informers) }
     }

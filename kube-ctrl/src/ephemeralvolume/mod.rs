@@ -1,4 +1,4 @@
-//! Makes the claims that pods carry templates for.
+//! Creates the PVCs of pods' generic ephemeral volumes.
 
 #[cfg(test)]
 mod tests;
@@ -16,14 +16,14 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Volume};
 use kube::api::ObjectMeta;
 use std::sync::Arc;
 
-/// The controller `ephemeral_volume`: a pod's own claim is called `POD-VOLUME`, belongs to the pod and goes with it.
+/// The controller `ephemeral_volume`: each PVC is named `POD-VOLUME`, is owned by the pod and is deleted with it.
 #[derive(Debug)]
 pub struct EphemeralVolumeController {
     pods: Informer<Pod>,
     claims: Informer<PersistentVolumeClaim>,
 }
 
-/// A pod, and for each of its own volumes the claim of that name.
+/// A pod, and the PVC of each of its ephemeral volumes.
 #[derive(Debug)]
 pub struct View {
     pod: Arc<Pod>,
@@ -31,7 +31,7 @@ pub struct View {
 }
 
 impl EphemeralVolumeController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let pods = informers.get();
         pods.index(BY_CLAIM, storage::claim_words);

@@ -112,9 +112,10 @@ impl Graph {
         // Nothing is missing of a kind that went before it was listed.
         let missing = watched.iter().find(|w| !w.objects.is_known() && w.since.elapsed() < PATIENCE);
         match missing {
-            Some(watched) => {
-                Err(Error::Pending(format!("{} is not synced", watched.resource.group_resource())))
-            }
+            Some(watched) => Err(Error::Pending(format!(
+                "informer cache for {} is not synced",
+                watched.resource.group_resource()
+            ))),
             None => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
-//! Deletes objects whose owners are gone, and sees deletions in foreground and with orphaning through.
+//! Deletes objects whose owners are gone, and carries out foreground and orphan cascading deletion.
 //!
-//! The graph of owners is not a structure of its own: it is two indexes of one cache per resource, by uid and by owner. Keys are uids. An
-//! owner that no cache knows is asked for at the server before its dependents are touched.
+//! The ownership graph is not a separate structure: it is two indexes on each resource's cache, by UID and by owner.
+//! Keys are UIDs. An owner that is in no cache is looked up on the API server before its dependents are touched.
 
 mod graph;
 mod node;
@@ -36,7 +36,7 @@ pub struct GarbageCollector {
 }
 
 impl GarbageCollector {
-    /// A collector that sees every resource of the client's server.
+    /// Creates a garbage collector for every resource of the client's API server.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (graph, queue, metrics) = (Arc::default(), Arc::default(), Metrics::default());
         Self { informers: informers.clone(), graph, queue, metrics }
@@ -48,7 +48,7 @@ impl GarbageCollector {
         Self { metrics, ..self }
     }
 
-    /// Keeps the set of watched resources equal to what the server has, until `shutdown`.
+    /// Syncs the set of watched resources with API discovery, until `shutdown`.
     pub async fn watch_resources(self, tasks: TaskTracker, shutdown: CancellationToken) {
         let mut pause = FIRST_TRY;
         loop {
@@ -58,7 +58,7 @@ impl GarbageCollector {
                     Ok(()) => pause = REDISCOVER,
                     Err(error) => {
                         self.metrics.add(Tally::one("garbagecollector_controller_resources_sync_error", []));
-                        tracing::debug!(%error, "discovery failed");
+                        tracing::debug!(%error, "garbage collector API discovery failed");
                     }
                 }
             }

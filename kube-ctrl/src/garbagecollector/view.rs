@@ -11,7 +11,7 @@ use std::collections::HashMap;
 /// A key with this prefix stands for all dependents of the uid behind it, which is gone.
 pub(super) const DEPENDENTS_OF: &str = "dependents of ";
 
-/// The situation of one object, or of those a gone object has left.
+/// The state of one object, or of the dependents of a deleted one.
 #[derive(Clone, Debug)]
 pub struct View(pub(super) Vec<Case>);
 

@@ -3,19 +3,21 @@
 use crate::{Error, Result};
 use std::time::Duration;
 
-/// Settings of the controller of HorizontalPodAutoscalers: upstream's flags `--horizontal-pod-autoscaler-…`.
+/// Settings of the HorizontalPodAutoscaler (HPA) controller: upstream's flags `--horizontal-pod-autoscaler-…`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct AutoscalingConfig {
-    /// How often an autoscaler is looked at. Default: 15 s.
+    /// How often each HPA is reconciled. Default: 15 s.
     pub sync_period: Duration,
-    /// By what share usage may be off before anything changes, if the autoscaler says nothing. Default: 0.1.
+    /// The fraction by which usage may deviate from the target without scaling, unless the HPA sets its own. Default:
+    /// 0.1.
     pub tolerance: f64,
-    /// For so long nothing shrinks below what was asked for, if the autoscaler says nothing. Default: 5 min.
+    /// The scale-down stabilization window, unless the HPA sets its own: replicas do not drop below any recommendation
+    /// made within it. Default: 5 min.
     pub downscale_stabilization: Duration,
-    /// For so long after its start a pod's processor time says little, as it is busy with starting. Default: 5 min.
+    /// The period after a pod's start in which its CPU samples are unreliable. Default: 5 min.
     pub cpu_initialization_period: Duration,
-    /// A pod that turned unready no later than this after its start has never been ready. Default: 30 s.
+    /// A pod that became unready within this delay after its start counts as never having been ready. Default: 30 s.
     pub initial_readiness_delay: Duration,
 }
 

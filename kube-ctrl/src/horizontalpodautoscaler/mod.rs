@@ -1,8 +1,8 @@
-//! Gives each HorizontalPodAutoscaler's target the size that its metrics ask for.
+//! Scales the target of each HorizontalPodAutoscaler (HPA) according to its metrics.
 //!
-//! Metrics come from the aggregated groups `metrics.k8s.io`, `custom.metrics.k8s.io` and `external.metrics.k8s.io`, every 15 seconds. What they
-//! asked for of late is remembered in memory, as by upstream: a controller that starts anew does not shrink anything for five minutes.
-//! [`AutoscalingConfig`] has these times.
+//! Metrics come from the aggregated APIs `metrics.k8s.io`, `custom.metrics.k8s.io` and `external.metrics.k8s.io`, every
+//! 15 seconds. Recent recommendations are kept in memory, as upstream does, so a restarted controller does not scale
+//! down for five minutes. [`AutoscalingConfig`] sets these periods.
 
 mod config;
 mod count;
@@ -37,6 +37,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The controller `horizontal-pod-autoscaler-controller`.
+#[doc(alias = "HPA")]
 #[derive(Debug)]
 pub struct HorizontalPodAutoscalerController {
     informers: Arc<Informers>,
@@ -55,7 +56,7 @@ struct Known {
     selector: Option<Selector>,
 }
 
-/// What the plan for one autoscaler looks at.
+/// The observed state of one autoscaler.
 #[derive(Debug)]
 pub struct View {
     scaler: Arc<HorizontalPodAutoscaler>,
@@ -86,7 +87,7 @@ fn range(spec: &HorizontalPodAutoscalerSpec) -> (i32, i32) {
 }
 
 impl HorizontalPodAutoscalerController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         Self {
             informers: informers.clone(),

@@ -172,7 +172,7 @@ impl Reckoning<'_> {
     }
 
     fn of_pods(&self, goal: &Goal, of_cpu: bool, reading: &Reading) -> Result<(i32, Usage), String> {
-        let Reading::Pods(samples) = reading else { return Err("no metrics of pods".into()) };
+        let Reading::Pods(samples) = reading else { return Err("no pod metrics".into()) };
         let of_cpu = of_cpu.then_some(self.config);
         replicas::of_pods(self.pods, samples, (goal, of_cpu), (self.target.wanted, self.tolerance), self.now)
     }
@@ -205,7 +205,7 @@ impl Reckoning<'_> {
     }
 
     fn total(&self, target: &MetricTarget, name: String, reading: &Reading) -> Result<Found, String> {
-        let Reading::Total(value) = reading else { return Err("no single value".into()) };
+        let Reading::Total(value) = reading else { return Err("the metric is not a single value".into()) };
         if let Some(goal) = target.value.as_ref().and_then(milli).filter(|goal| *goal > 0) {
             let replicas = replicas::of_total(self.pods, *value, goal, self.target.wanted, self.tolerance);
             let value = Some(of_milli(*value, false));

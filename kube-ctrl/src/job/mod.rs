@@ -1,8 +1,9 @@
-//! Runs the pods of each Job until enough of them have succeeded, or too many have failed.
+//! Runs the pods of each Job until enough have succeeded or too many have failed.
 //!
-//! Pods carry a finalizer until the job's status counts them, so that none is lost or counted twice whenever the controller stops: first the
-//! status names the pods that have ended, then their finalizers go, then they become numbers. A pod whose job is gone or over loses the
-//! finalizer at once. Changes of running pods are looked at once a second.
+//! Pods carry a tracking finalizer until the Job's status counts them, so none is lost or counted twice whenever the
+//! controller stops: the status first lists the terminated pods, then their finalizers are removed, then the counters
+//! are updated. A pod whose Job is deleted or finished loses the finalizer immediately. Updates of running pods are
+//! batched once a second.
 
 mod count;
 mod facts;
@@ -45,7 +46,7 @@ pub struct JobController {
     pods: Informer<Pod>,
 }
 
-/// What the plan for one Job looks at.
+/// The observed state of one Job.
 #[derive(Debug)]
 pub struct View {
     /// A job that is not over, with its pods.
@@ -75,7 +76,7 @@ fn tracked_words(pod: &Pod) -> Vec<String> {
 }
 
 impl JobController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_CONTROLLER, claim::controller_words);

@@ -5,26 +5,27 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-/// Folders for volumes, by the volumes' names.
+/// The directories that back local-path volumes, by volume name.
 ///
-/// Both methods may be called again after they have succeeded or failed, and then do what is left. An error is a text for the user.
+/// Both methods must be idempotent: they may be called again after success or failure. An error is a message for the
+/// user.
 #[async_trait]
 pub trait Folders: Debug + Send + Sync + 'static {
-    /// Makes an empty folder that every user may write to, or finds it; answers its path on the node.
+    /// Creates an empty, world-writable directory unless it exists, and returns its path on the node.
     async fn make(&self, volume: &str) -> Result<String, String>;
 
-    /// Removes a folder with all that containers have left in it, following none of their links. That there is none is fine.
+    /// Removes a directory and its contents without following symlinks. Succeeds if there is none.
     async fn remove(&self, volume: &str) -> Result<(), String>;
 }
 
-/// Folders that are nowhere but in memory: for simulated nodes and tests.
+/// In-memory [`Folders`], for simulated nodes and tests.
 #[derive(Debug, Default)]
 pub struct MemoryFolders {
     known: Mutex<BTreeSet<String>>,
 }
 
 impl MemoryFolders {
-    /// The volumes that have a folder.
+    /// The volumes that have a directory.
     pub fn volumes(&self) -> Vec<String> {
         self.known.lock().iter().cloned().collect()
     }

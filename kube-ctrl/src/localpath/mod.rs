@@ -1,7 +1,7 @@
-//! Makes persistent volumes that are folders of a node, and takes them away when they are released.
+//! Provisions PersistentVolumes backed by directories on a node, and deletes them when they are released.
 //!
-//! It is a provisioner like any other: claims reach it by the name [`PROVISIONER`] in their class, once the scheduler has chosen a node for
-//! their first pod. Run it wherever the folders are, beside the other controllers or alone:
+//! It is an ordinary dynamic provisioner: it handles PVCs whose StorageClass names [`PROVISIONER`], once the scheduler
+//! has selected a node for their first pod. Run it where the directories are, with the other controllers or alone:
 //!
 //! ```
 //! use std::sync::Arc;
@@ -36,10 +36,10 @@ use kube::api::Api;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The name by which classes ask for volumes from here.
+/// The provisioner name for StorageClasses.
 pub const PROVISIONER: &str = "kube-node/local-path";
 
-/// A provisioner for some nodes.
+/// The local-path provisioner for a set of nodes.
 #[derive(Debug)]
 pub struct LocalPathProvisioner {
     informers: Arc<Informers>,
@@ -55,27 +55,27 @@ pub struct LocalPathProvisioner {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum View {
-    /// A claim wants a volume, for which there is a folder now, or which could not be made.
+    /// A PVC needs a volume; its directory has been created, or creating it failed.
     Wanted {
         /// The claim.
         claim: Arc<PersistentVolumeClaim>,
-        /// Its class.
+        /// Its StorageClass.
         class: Arc<StorageClass>,
         /// The host name of its node.
         host: String,
-        /// Where the folder is.
+        /// The directory's path, or the error.
         folder: std::result::Result<String, String>,
     },
-    /// A claim has grown beyond its volume.
+    /// A PVC requests more than its volume's capacity.
     Grown(Arc<PersistentVolumeClaim>, Arc<PersistentVolume>),
-    /// A volume was released, and its folder is gone, or could not be removed.
+    /// A volume was released; its directory has been removed, or removing it failed.
     Released(Arc<PersistentVolume>, std::result::Result<(), String>),
-    /// A volume was deleted whose folder is to stay.
+    /// A volume was deleted whose directory is retained.
     Parted(Arc<PersistentVolume>),
 }
 
 impl LocalPathProvisioner {
-    /// A provisioner for the nodes of these names, whose volumes are made in `folders`.
+    /// Creates a provisioner for the named nodes, which creates volumes in `folders`.
     pub fn new(
         informers: &Arc<Informers>,
         nodes: impl IntoIterator<Item = String>,
@@ -110,7 +110,9 @@ impl LocalPathProvisioner {
         if self.volumes.get(&Key::cluster(&name)).is_some() {
             return Ok(None);
         }
-        let missing = |what: &str, name: &str| Error::Pending(format!("the {what} {name} is not known yet"));
+        let missing = |what: &str, name: &str| {
+            Error::Pending(format!("{what} {name} is not in the informer cache yet"))
+        };
         let host = self.nodes.get(&Key::cluster(node)).ok_or_else(|| missing("node", node))?;
         let labels = host.metadata.labels.as_ref();
         let host =
@@ -136,7 +138,7 @@ impl LocalPathProvisioner {
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(client, &place.namespace);
         let named = claims.get_opt(&place.name).await?.and_then(|claim| claim.spec?.volume_name);
         let removed = if named.as_deref() == Some(name) {
-            Err(format!("the claim {place} still names the volume"))
+            Err(format!("PVC {place} still references the volume"))
         } else {
             self.folders.remove(name).await
         };

@@ -24,10 +24,10 @@ pub(super) fn volume_name(claim: &PersistentVolumeClaim) -> String {
 pub(super) fn refusal(claim: &PersistentVolumeClaim) -> Option<&'static str> {
     let spec = claim.spec.as_ref()?;
     if spec.volume_mode.as_deref() == Some("Block") {
-        return Some("a folder is no block device");
+        return Some("local-path does not support block volumes");
     }
     let is_filled = spec.data_source.is_some() || spec.data_source_ref.is_some();
-    is_filled.then_some("a folder begins empty, and not with the data of a data source")
+    is_filled.then_some("local-path does not support data sources")
 }
 
 fn phase(volume: &PersistentVolume) -> Option<&str> {

@@ -1,40 +1,40 @@
-//! What controllers count, under upstream's names.
+//! The controllers' Prometheus metrics, under upstream's names.
 //!
 //! | metric | labels | what it is |
 //! |---|---|---|
-//! | `workqueue_adds_total`, `workqueue_retries_total` | `name` | keys added to a queue, and those among them that come later or again |
+//! | `workqueue_adds_total`, `workqueue_retries_total` | `name` | keys added to a work queue, and those among them that are delayed or requeued |
 //! | `workqueue_depth` | `name` | keys waiting |
 //! | `workqueue_queue_duration_seconds`, `workqueue_work_duration_seconds` | `name` | how long keys wait, and are worked on |
 //! | `workqueue_unfinished_work_seconds`, `workqueue_longest_running_processor_seconds` | `name` | what is being worked on now |
-//! | `job_controller_job_syncs_total`, `…_job_sync_duration_seconds` | `completion_mode`, `result`, `action` | looks at Jobs |
-//! | `job_controller_jobs_finished_total`, `…_job_pods_finished_total` | `completion_mode`, `result`; of jobs also `reason` | what has ended |
+//! | `job_controller_job_syncs_total`, `…_job_sync_duration_seconds` | `completion_mode`, `result`, `action` | syncs of Jobs |
+//! | `job_controller_jobs_finished_total`, `…_job_pods_finished_total` | `completion_mode`, `result`; of jobs also `reason` | finished Jobs and pods |
 //! | `job_controller_job_pods_creation_total` | `reason`, `status` | pods of Jobs |
-//! | `cronjob_controller_job_creation_skew_duration_seconds` | | how late a CronJob's job is made |
-//! | `ttl_after_finished_controller_job_deletion_duration_seconds` | | how late a Job goes |
-//! | `pod_gc_collector_force_delete_pods_total` | `namespace`, `reason` | pods that nobody else deletes |
-//! | `taint_eviction_controller_pod_deletions_total`, `…_pod_deletion_duration_seconds` | | pods that had to leave a node, and how late |
-//! | `node_collector_update_node_health_duration_seconds` | | looks at nodes |
+//! | `cronjob_controller_job_creation_skew_duration_seconds` | | how late a CronJob's Job is created |
+//! | `ttl_after_finished_controller_job_deletion_duration_seconds` | | how late a Job is deleted |
+//! | `pod_gc_collector_force_delete_pods_total` | `namespace`, `reason` | force-deleted pods |
+//! | `taint_eviction_controller_pod_deletions_total`, `…_pod_deletion_duration_seconds` | | evicted pods, and how late |
+//! | `node_collector_update_node_health_duration_seconds` | | node health checks |
 //! | `endpoint_slice_controller_changes`, `endpoint_slice_mirroring_controller_changes` | `operation` | writes of slices |
-//! | `endpoint_slice_controller_syncs` | `result` | looks at Services |
-//! | `endpoint_slice_mirroring_controller_endpoints_sync_duration` | | looks at Endpoints |
-//! | `garbagecollector_controller_resources_sync_error_total` | | how often nobody could tell which kinds there are |
-//! | `root_ca_cert_publisher_sync_total`, `…_sync_duration_seconds` | `code` | looks at namespaces |
-//! | `resourceclaim_controller_creates_total` | `status`, `admin_access` | claims made for pods |
-//! | `ephemeral_volume_controller_create_total`, `…_create_failures_total` | | volume claims made for pods |
-//! | `horizontal_pod_autoscaler_controller_desired_replicas` | `namespace`, `hpa_name` | what autoscalers ask for |
-//! | `horizontal_pod_autoscaler_controller_reconciliations_total`, `…_reconciliation_duration_seconds` | `action`, `error` | looks at autoscalers |
-//! | `horizontal_pod_autoscaler_controller_metric_computation_total`, `…_duration_seconds` | `action`, `error`, `metric_type` | looks at their metrics |
-//! | `statefulset_controller_statefulset_max_unavailable`, `…_unavailable_replicas` | `statefulset_namespace`, `statefulset_name`, `pod_management_policy` | how many pods may be missing, and how many are |
-//! | `node_ipam_controller_cidrset_cidrs_allocations_total`, `…_releases_total` | `clusterCIDR` | networks that nodes have got and left |
-//! | `node_ipam_controller_cirdset_max_cidrs`, `…_cidrset_usage_cidrs` | `clusterCIDR` | networks that there are, and the share that is taken |
-//! | `node_ipam_controller_cidrset_allocation_tries_per_request` | `clusterCIDR` | networks that were taken already |
+//! | `endpoint_slice_controller_syncs` | `result` | syncs of Services |
+//! | `endpoint_slice_mirroring_controller_endpoints_sync_duration` | | syncs of Endpoints |
+//! | `garbagecollector_controller_resources_sync_error_total` | | how often API discovery failed |
+//! | `root_ca_cert_publisher_sync_total`, `…_sync_duration_seconds` | `code` | syncs of namespaces |
+//! | `resourceclaim_controller_creates_total` | `status`, `admin_access` | ResourceClaims created for pods |
+//! | `ephemeral_volume_controller_create_total`, `…_create_failures_total` | | PVCs created for pods |
+//! | `horizontal_pod_autoscaler_controller_desired_replicas` | `namespace`, `hpa_name` | desired replicas |
+//! | `horizontal_pod_autoscaler_controller_reconciliations_total`, `…_reconciliation_duration_seconds` | `action`, `error` | syncs of autoscalers |
+//! | `horizontal_pod_autoscaler_controller_metric_computation_total`, `…_duration_seconds` | `action`, `error`, `metric_type` | metric computations |
+//! | `statefulset_controller_statefulset_max_unavailable`, `…_unavailable_replicas` | `statefulset_namespace`, `statefulset_name`, `pod_management_policy` | how many pods may be unavailable, and how many are |
+//! | `node_ipam_controller_cidrset_cidrs_allocations_total`, `…_releases_total` | `clusterCIDR` | pod CIDRs allocated and released |
+//! | `node_ipam_controller_cirdset_max_cidrs`, `…_cidrset_usage_cidrs` | `clusterCIDR` | pod CIDRs in the pool, and the fraction allocated |
+//! | `node_ipam_controller_cidrset_allocation_tries_per_request` | `clusterCIDR` | CIDRs tried that were already allocated |
 //! | `attachdetach_controller_total_volumes` | `plugin_name`, `state` | volumes to attach, and attached |
-//! | `attach_detach_controller_attachdetach_controller_forced_detaches` | `reason` | volumes taken from nodes that may still use them |
+//! | `attach_detach_controller_attachdetach_controller_forced_detaches` | `reason` | volumes force-detached from nodes that may still use them |
 //! | `storage_count_attachable_volumes_in_use` | `node`, `volume_plugin` | volumes of pods |
-//! | `running_managed_controllers` | `manager`, `name` | the controllers that work |
+//! | `running_managed_controllers` | `manager`, `name` | running controllers |
 //! | `node_collector_zone_size`, `…_zone_health`, `…_unhealthy_nodes_in_zone` | `zone` | nodes |
 //! | `pv_collector_bound_pv_count`, `…_unbound_pv_count` | `storage_class` | volumes |
-//! | `pv_collector_bound_pvc_count`, `…_unbound_pvc_count` | `namespace`, `storage_class`, `volume_attributes_class` | claims |
+//! | `pv_collector_bound_pvc_count`, `…_unbound_pvc_count` | `namespace`, `storage_class`, `volume_attributes_class` | PVCs |
 //! | `horizontal_pod_autoscaler_controller_num_horizontal_pod_autoscalers` | | autoscalers |
 
 mod census;
@@ -63,8 +63,8 @@ use std::sync::{Arc, Weak};
 use tallies::Tallies;
 pub use tallies::Tally;
 
-/// What the controllers of a [`ControllerManager`](crate::ControllerManager) count. Clones count together;
-/// [`register`](Metrics::register) makes it visible.
+/// The Prometheus metrics of a [`ControllerManager`](crate::ControllerManager). Clones share the values;
+/// [`register`](Metrics::register) exposes them.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics(Arc<Inside>);
 

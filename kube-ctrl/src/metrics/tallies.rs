@@ -11,25 +11,26 @@ use std::sync::atomic::AtomicU64;
 
 type Labels = Vec<(&'static str, String)>;
 
-/// Something that a controller has to add to a metric of this crate.
+/// A sample that a controller records in one of this crate's metrics.
+#[doc(alias = "Sample")]
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Tally {
-    /// The metric's name in the table, without the suffix `_total`. One that is not there counts nothing.
+    /// The metric's name, without the suffix `_total`. Unknown names are ignored.
     pub metric: &'static str,
     /// The values of its labels.
     pub labels: Labels,
-    /// How much a counter grows by, or what a histogram gets to see.
+    /// The counter's increment, or the histogram's observation.
     pub amount: f64,
 }
 
 impl Tally {
-    /// One more.
+    /// A sample of 1.
     pub fn one<const N: usize>(metric: &'static str, labels: [(&'static str, &str); N]) -> Self {
         Self::of(metric, labels, 1.0)
     }
 
-    /// Some amount.
+    /// A sample of the given amount.
     pub fn of<const N: usize>(metric: &'static str, labels: [(&'static str, &str); N], amount: f64) -> Self {
         Self { metric, labels: labels.map(|(name, value)| (name, value.to_owned())).into(), amount }
     }

@@ -1,4 +1,4 @@
-//! Takes apart namespaces that are being deleted.
+//! Finalizes terminating namespaces.
 
 mod plan;
 #[cfg(test)]
@@ -52,7 +52,7 @@ struct Item {
 }
 
 impl NamespaceController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { informers: informers.clone(), namespaces: informers.get() }
     }

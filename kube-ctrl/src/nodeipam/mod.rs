@@ -1,4 +1,4 @@
-//! Gives every node a pod network of its own, or one of each family.
+//! Allocates a pod CIDR to every node, or one per IP family.
 
 mod pool;
 #[cfg(test)]
@@ -23,10 +23,10 @@ use std::time::Duration;
 /// How often a node that found no network left asks again.
 const RETRY: Duration = Duration::from_secs(30);
 
-/// The controller `cidrAllocator`: writes `spec.podCIDR` and `spec.podCIDRs` of nodes that have none.
+/// The controller `cidrAllocator`: sets `spec.podCIDR` and `spec.podCIDRs` on nodes that have none.
 ///
-/// The nodes themselves are the record of what is taken, so there is nothing to rebuild after a restart. One
-/// worker, and caches that show own writes at once, keep two nodes from getting the same network.
+/// The Node objects record the allocations, so there is nothing to rebuild after a restart. A single worker and
+/// read-your-writes caches keep two nodes from getting the same CIDR.
 #[derive(Debug)]
 pub struct NodeIpamController {
     nodes: Informer<Node>,
@@ -36,7 +36,7 @@ pub struct NodeIpamController {
     metrics: Metrics,
 }
 
-/// A node without a pod network, and the networks taken.
+/// A node without a pod CIDR, and the allocated CIDRs.
 #[derive(Debug)]
 pub struct View {
     node: Arc<Node>,
@@ -44,7 +44,7 @@ pub struct View {
 }
 
 impl NodeIpamController {
-    /// A controller that hands out networks of a pool.
+    /// Creates a controller that allocates pod CIDRs from a pool.
     pub fn new(informers: &Arc<Informers>, pool: Pool) -> Self {
         Self { nodes: informers.get(), pools: vec![pool], reserved: Vec::new(), metrics: Metrics::default() }
     }

@@ -5,7 +5,8 @@ use ipnet::IpNet;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// A network of either family, divided into equal parts.
+/// An IPv4 or IPv6 CIDR, divided into equal subnets.
+#[doc(alias = "CidrSet")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pool {
     whole: IpNet,
@@ -20,14 +21,16 @@ impl fmt::Display for Pool {
 }
 
 impl Pool {
-    /// A pool of the networks with prefix length `part` within `cidr` (`address/length`).
+    /// Creates a pool of the subnets with prefix length `part` within `cidr` (`address/length`).
     ///
     /// # Errors
-    /// [`Error::Config`] if `cidr` is no network or has no such parts.
+    /// [`Error::Config`] if `cidr` is invalid or cannot be divided that way.
     pub fn parse(cidr: &str, part: u8) -> Result<Self> {
-        let whole: IpNet = cidr.parse().map_err(|_| Error::Config("the cluster CIDR is not a network"))?;
+        let whole: IpNet = cidr.parse().map_err(|_| Error::Config("the cluster CIDR cannot be parsed"))?;
         if !(whole.prefix_len()..=whole.max_prefix_len().min(whole.prefix_len() + 16)).contains(&part) {
-            return Err(Error::Config("the node mask must be 0 to 16 bits longer than the cluster's"));
+            return Err(Error::Config(
+                "the node CIDR mask must be 0 to 16 bits longer than the cluster CIDR mask",
+            ));
         }
         Ok(Self { whole: whole.trunc(), part })
     }
@@ -41,7 +44,7 @@ impl Pool {
         let families: BTreeSet<_> = pools.iter().map(|pool| pool.whole.addr().is_ipv6()).collect();
         (families.len() == pools.len())
             .then_some(pools)
-            .ok_or(Error::Config("two cluster CIDRs are of one family"))
+            .ok_or(Error::Config("two cluster CIDRs have the same IP family"))
     }
 
     /// The lowest network that has no address of those taken, whatever their sizes are, and how many are before it.

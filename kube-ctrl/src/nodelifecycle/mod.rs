@@ -1,4 +1,4 @@
-//! Watches the heartbeats of nodes, and marks nodes that are silent or not ready.
+//! Monitors node heartbeats, and marks nodes that are unreachable or not ready.
 
 mod health;
 mod pace;
@@ -42,7 +42,7 @@ pub struct NodeLifecycleController {
     pace: Mutex<Pace>,
 }
 
-/// A node, when it last gave a sign of life, and its pods.
+/// A node, the time of its last heartbeat, and its pods.
 #[derive(Debug)]
 pub struct View {
     node: Arc<Node>,
@@ -56,7 +56,7 @@ pub struct View {
 }
 
 impl NodeLifecycleController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_NODE, pods::node_words);
@@ -72,7 +72,7 @@ impl NodeLifecycleController {
         }
     }
 
-    /// The same at other rates.
+    /// Sets the node eviction rates.
     #[must_use]
     pub fn evicting(self, rates: EvictionRates) -> Self {
         Self { pace: Mutex::new(Pace::new(rates)), ..self }

@@ -15,17 +15,21 @@ pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
 /// On a node: its region.
 pub(crate) const REGION: &str = "topology.kubernetes.io/region";
 
-/// How many nodes of a zone may begin to drive their pods away.
+/// Rate limits for evicting pods from the unhealthy nodes of a zone.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct EvictionRates {
-    /// Nodes a second. Default: 0.1.
+    /// Nodes per second. Default: 0.1.
+    #[doc(alias = "node-eviction-rate")]
     pub usual: f64,
-    /// Nodes a second when most of a large zone is down. Default: 0.01.
+    /// Nodes per second when a large zone is unhealthy. Default: 0.01.
+    #[doc(alias = "secondary-node-eviction-rate")]
     pub reduced: f64,
-    /// From which share of failing nodes on, and more than two of them, most of a zone is down. Default: 0.55.
+    /// The fraction of unhealthy nodes, if more than two, at which a zone is unhealthy. Default: 0.55.
+    #[doc(alias = "unhealthy-zone-threshold")]
     pub unhealthy: f64,
-    /// Up to how many nodes a zone is small, and drives nothing away while most of it is down. Default: 50.
+    /// The node count up to which a zone is small; evictions stop while a small zone is unhealthy. Default: 50.
+    #[doc(alias = "large-cluster-size-threshold")]
     pub small: usize,
 }
 

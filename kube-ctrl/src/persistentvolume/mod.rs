@@ -1,9 +1,10 @@
-//! Binds claims to volumes, asks for volumes where there are none, and decides what becomes of a volume whose claim is gone.
+//! Binds PersistentVolumeClaims (PVCs) to PersistentVolumes (PVs), requests dynamic provisioning, and reclaims released
+//! PVs.
 //!
-//! Three controllers share the work, for claims, for volumes and for the policy `Recycle`; one name switches all. Volumes are neither made nor
-//! deleted here: that is for whom a claim's class names as the provisioner, on the node's side of this workspace or anybody else's. Unlike
-//! upstream, a volume that is reserved for a claim wins over any other that would suit. What was bound by hand, where no controller did it,
-//! stays bound.
+//! Three controllers share the work, for PVCs, for PVs and for the reclaim policy `Recycle`; one name enables all. They
+//! neither provision nor delete volumes: that is up to the StorageClass's provisioner, whether this workspace's node
+//! side or an external one. Unlike upstream, a PV that is pre-bound to a PVC wins over any other match. Bindings made
+//! manually, not by a controller, are kept.
 
 mod bind;
 mod claim;
@@ -29,7 +30,7 @@ use std::sync::Arc;
 /// The index of volumes by what they are for, and of claims by what they wait for.
 const BY_PURPOSE: &str = "purpose";
 
-/// Gives claims their volumes.
+/// Binds PVCs to PVs.
 #[derive(Debug)]
 pub struct ClaimBinder {
     claims: Informer<PersistentVolumeClaim>,
@@ -38,7 +39,7 @@ pub struct ClaimBinder {
     pods: Informer<Pod>,
 }
 
-/// A claim and what there is for it.
+/// A PVC and the objects relevant to binding it.
 #[derive(Debug)]
 pub struct ClaimView {
     claim: Arc<PersistentVolumeClaim>,
@@ -51,7 +52,7 @@ pub struct ClaimView {
     waiting: Vec<String>,
 }
 
-/// Keeps volumes in the phase that their claims call for.
+/// Syncs each PV's phase with its PVC.
 #[derive(Debug)]
 pub struct VolumeBinder {
     informers: Arc<Informers>,
@@ -59,7 +60,7 @@ pub struct VolumeBinder {
     volumes: Informer<PersistentVolume>,
 }
 
-/// A volume and whose it is.
+/// A PV and its claim.
 #[derive(Debug)]
 pub struct VolumeView {
     volume: Arc<PersistentVolume>,
@@ -100,7 +101,7 @@ fn is_bound(claim: &PersistentVolumeClaim) -> bool {
 }
 
 impl ClaimBinder {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (claims, volumes, pods) = (informers.get(), informers.get(), informers.get());
         claims.index(BY_PURPOSE, awaited_words);
@@ -185,7 +186,7 @@ impl Reconcile for ClaimBinder {
 }
 
 impl VolumeBinder {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { informers: informers.clone(), claims: informers.get(), volumes: informers.get() }
     }

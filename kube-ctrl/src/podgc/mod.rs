@@ -1,4 +1,4 @@
-//! Deletes pods that nobody else will: ended ones beyond a number, and those without a node.
+//! Garbage-collects pods: terminated pods above a threshold, and pods without a node.
 
 mod plan;
 
@@ -42,7 +42,7 @@ pub struct View {
 }
 
 impl PodGcController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         Self {
             informers: informers.clone(),

@@ -1,7 +1,8 @@
-//! Says in the status of each `ValidatingAdmissionPolicy` whether its expressions fit the objects that it is about.
+//! Type-checks the CEL expressions of each `ValidatingAdmissionPolicy` against the resources it matches, and reports
+//! the result in its status.
 //!
-//! The types of `object`, `oldObject` and `params` come from the schemas that the server publishes. `request` and `namespaceObject` may have any
-//! field here. A policy for all groups, versions or resources is not looked at more closely, as upstream has it.
+//! The types of `object`, `oldObject` and `params` come from the API server's published OpenAPI schemas. `request` and
+//! `namespaceObject` are untyped here. As upstream, wildcard groups, versions and resources are not checked.
 
 mod schema;
 #[cfg(test)]
@@ -29,7 +30,7 @@ pub struct PolicyStatusController {
     policies: Informer<ValidatingAdmissionPolicy>,
 }
 
-/// A policy that has changed, and what is wrong with it.
+/// A changed policy and its type-checking warnings.
 #[derive(Debug)]
 pub struct View {
     policy: Arc<ValidatingAdmissionPolicy>,
@@ -45,7 +46,7 @@ struct Subject {
 }
 
 impl PolicyStatusController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { informers: informers.clone(), policies: informers.get() }
     }

@@ -28,7 +28,7 @@ pub struct ReplicaSetController {
     caches: Caches<ReplicaSet>,
 }
 
-/// What the plan for one set looks at.
+/// The observed state of one set.
 #[derive(Debug)]
 pub struct View<S = ReplicaSet> {
     set: Arc<S>,
@@ -40,7 +40,7 @@ pub struct View<S = ReplicaSet> {
 }
 
 impl ReplicaSetController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { caches: Caches::new(informers) }
     }

@@ -14,7 +14,7 @@ pub struct ReplicationControllerController {
 }
 
 impl ReplicationControllerController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { caches: Caches::new(informers) }
     }

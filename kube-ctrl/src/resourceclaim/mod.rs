@@ -1,7 +1,7 @@
-//! Claims for devices: made from the templates that pods name, reserved for pods that were bound past the scheduler, and
-//! given back when their pods are done.
+//! ResourceClaims for Dynamic Resource Allocation (DRA): created from the templates that pods reference, reserved for
+//! pods that were bound without the scheduler, and released when their pods finish.
 //!
-//! Two controllers share the work, for pods and for claims, as they have different keys; one name switches both.
+//! Two controllers share the work, as pods and claims have different keys; one name enables both.
 
 mod facts;
 mod make;
@@ -24,7 +24,7 @@ const BY_NAMED: &str = "claims";
 /// The index of claims by the pod that owns them.
 const BY_OWNER: &str = "owner";
 
-/// Makes the claims that pods name templates for.
+/// Creates ResourceClaims from the ResourceClaimTemplates that pods reference.
 #[derive(Debug)]
 pub struct PodClaimsController {
     pods: Informer<Pod>,
@@ -32,7 +32,7 @@ pub struct PodClaimsController {
     templates: Informer<ResourceClaimTemplate>,
 }
 
-/// A pod with claims, and what there is of them.
+/// A pod and its existing ResourceClaims.
 #[derive(Debug)]
 pub struct PodView {
     pod: Arc<Pod>,
@@ -42,7 +42,7 @@ pub struct PodView {
     templates: HashMap<String, Arc<ResourceClaimTemplate>>,
 }
 
-/// Gives claims back that no pod uses any more.
+/// Releases ResourceClaims that no pod uses any more.
 #[derive(Debug)]
 pub struct ClaimReleaseController {
     informers: Arc<Informers>,
@@ -50,7 +50,7 @@ pub struct ClaimReleaseController {
     claims: Informer<ResourceClaim>,
 }
 
-/// A claim, and who still uses it.
+/// A ResourceClaim and its remaining consumers.
 #[derive(Debug)]
 pub struct ClaimView {
     claim: Arc<ResourceClaim>,
@@ -61,7 +61,7 @@ pub struct ClaimView {
 }
 
 impl PodClaimsController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (pods, claims) = (informers.get(), informers.get());
         pods.index(BY_NAMED, facts::named_words);
@@ -71,7 +71,7 @@ impl PodClaimsController {
 }
 
 impl ClaimReleaseController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { informers: informers.clone(), pods: informers.get(), claims: informers.get() }
     }

@@ -1,7 +1,7 @@
-//! Keeps the status of each quota equal to what there is in its namespace.
+//! Syncs the status of each ResourceQuota with the usage in its namespace.
 //!
-//! What is let in is the admission's to count, as it happens. This controller counts again: at once when something becomes free, a few
-//! seconds after something new, and every five minutes in any case.
+//! Quota admission charges new objects as they are created. This controller recalculates usage: immediately when
+//! something is freed, a few seconds after something is created, and every five minutes regardless.
 
 mod others;
 #[cfg(test)]
@@ -47,7 +47,7 @@ pub struct ResourceQuotaController {
     memory: Mutex<HashMap<String, (String, Arc<Amounts>)>>,
 }
 
-/// A quota and what is used of it.
+/// A ResourceQuota and its usage.
 #[derive(Debug)]
 pub struct View {
     quota: Arc<ResourceQuota>,
@@ -56,7 +56,8 @@ pub struct View {
 }
 
 impl ResourceQuotaController {
-    /// A controller over shared informers. Kinds that only some quota counts are watched by tasks of `tasks` until `shutdown`.
+    /// Creates the controller from shared informers. Kinds that only some quota counts are watched by tasks in `tasks`
+    /// until `shutdown`.
     pub fn new(
         informers: &Arc<Informers>,
         clock: crate::Clock,

@@ -58,7 +58,7 @@ impl Others {
         };
         match informer.is_synced() {
             true => Ok(Some(informer)),
-            false => Err(Error::Pending(format!("{} is not synced", kind.1))),
+            false => Err(Error::Pending(format!("informer cache for {} is not synced", kind.1))),
         }
     }
 

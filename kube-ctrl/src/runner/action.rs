@@ -12,7 +12,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Action {
-    /// Creates an object; with an announcement, events tell how it went.
+    /// Creates an object; with an [`Announce`], events report the outcome.
     Create(Object, Option<Box<Announce>>),
     /// Creates an object unless one of that name exists already.
     Ensure(Object),
@@ -22,8 +22,8 @@ pub enum Action {
     UpdateStatus(Object),
     /// Merge-patches an object or one of its subresources.
     Patch(Box<Patch>),
-    /// Does what a patch says as an update, where the controller's role allows no patches: the newest version that is known is changed and
-    /// sent as a whole.
+    /// Applies a patch as an update, for controllers whose RBAC role does not allow `patch`: the latest known version
+    /// is modified and sent in full.
     Amend(Box<Patch>),
     /// Deletes an object. One that is gone already counts as deleted.
     Delete(Box<Delete>),
@@ -33,15 +33,16 @@ pub enum Action {
     Finalize(Object),
     /// Records an event.
     Event(Box<Note>),
-    /// Runs all steps, first one, then two, then four at a time and so on; a batch with a failure is the last.
+    /// Runs all steps in slow-start batches of one, two, four and so on, and stops after a batch with a failure.
     SlowStart(Vec<Action>),
     /// Runs all steps one after the other up to the first failure, as one step of another list.
     InOrder(Vec<Action>),
-    /// Runs all steps at once; the first failure is reported after all have ended.
+    /// Runs all steps concurrently; the first failure is reported after all have finished.
     Together(Vec<Action>),
-    /// Runs a step, of whose failure an event tells. A conflict is not worth one: the next plan has the newer object.
+    /// Runs a step and records an event if it fails. Conflicts get no event: the next plan sees the newer object.
     Announced(Box<Action>, Box<Announce>),
-    /// Patches an object of a built-in kind so that the items of a list that the patch does not name stay, as conditions do.
+    /// Applies a strategic merge patch to an object of a built-in kind: list items that the patch omits, such as other
+    /// conditions, are kept.
     StrategicPatch(Box<Patch>),
 }
 
@@ -61,18 +62,18 @@ pub struct Patch {
 pub struct Delete {
     /// What to delete; a uid in it is a precondition.
     pub target: Target,
-    /// The resourceVersion it must still have.
+    /// A resourceVersion precondition.
     pub resource_version: Option<String>,
     /// The grace period in seconds, none for the object's own.
     pub grace: Option<u32>,
-    /// What happens to dependents, none for the kind's default.
+    /// The propagation policy for dependents; `None` for the kind's default.
     pub propagation: Option<PropagationPolicy>,
-    /// Events that tell how it went.
+    /// Events that report the outcome.
     pub announce: Option<Announce>,
 }
 
 impl Patch {
-    /// The same change as an update.
+    /// Turns the patch into an [`Action::Amend`], which sends it as an update.
     pub fn amend(self) -> Action {
         Action::Amend(Box::new(self))
     }
@@ -104,6 +105,7 @@ impl From<Note> for Action {
 }
 
 /// An event to record.
+#[doc(alias = "Event")]
 #[derive(Clone, Debug, PartialEq)]
 pub struct Note {
     /// The object the event is about.
@@ -117,18 +119,18 @@ pub struct Note {
 }
 
 impl Note {
-    /// An event that says that all is well with an object.
+    /// An event of type `Normal` about an object.
     pub fn normal<K: Kind>(about: &K, reason: &'static str, message: impl Into<String>) -> Self {
         Self { about: reference(about), severity: Severity::Normal, reason, message: message.into() }
     }
 
-    /// An event that says that somebody should look at an object.
+    /// An event of type `Warning` about an object.
     pub fn warning<K: Kind>(about: &K, reason: &'static str, message: impl Into<String>) -> Self {
         Self { severity: Severity::Warning, ..Self::normal(about, reason, message) }
     }
 }
 
-/// Events that tell how an action on an object went: the text is followed by the object's name or by the error.
+/// Events that report an action's outcome: the message prefix is followed by the object's name or by the error.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Announce {
     /// The object the events are about.
@@ -144,7 +146,7 @@ pub struct Announce {
 pub struct Plan {
     /// The steps, in order.
     pub actions: Vec<Action>,
-    /// When to look at the key again even if nothing changes.
+    /// The delay after which the key is requeued even if nothing changes.
     pub requeue: Option<Duration>,
 }
 
@@ -159,14 +161,16 @@ impl Plan {
         Self { actions, requeue: None }
     }
 
-    /// The same plan, to be looked at again after `delay`; the earlier of two delays wins.
+    /// Requeues the key after `delay`; the shorter of two delays wins.
+    #[doc(alias("requeue", "requeue_after"))]
     #[must_use]
     pub fn again_after(mut self, delay: Duration) -> Self {
         self.requeue = Some(self.requeue.map_or(delay, |known| known.min(delay)));
         self
     }
 
-    /// The same plan, to be looked at again at that time, if there is one; at once if it has passed.
+    /// Requeues the key at the given time, if any; immediately if it has passed.
+    #[doc(alias = "requeue_at")]
     #[must_use]
     pub fn again_at(self, at: Option<Timestamp>, now: Timestamp) -> Self {
         let Some(at) = at else { return self };

@@ -19,8 +19,9 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The informers of one process. The first request for a kind makes its informer; [`Informers::start`] makes those
-/// not yet running list and watch.
+/// The shared informers of one process. The first request for a kind creates its informer; [`Informers::start`] starts
+/// those that are not running yet.
+#[doc(alias = "SharedInformerFactory")]
 pub struct Informers {
     client: Client,
     shared: Arc<Mutex<State>>,
@@ -169,7 +170,8 @@ impl Informers {
         Self { client, shared: self.shared.clone(), used: Mutex::default(), late: Mutex::default(), whole }
     }
 
-    /// The client of whoever these were made for. The caches are filled by the client of the first of all.
+    /// The client of the controller that this handle was made for. The caches are filled through the original handle's
+    /// client.
     pub fn client(&self) -> Client {
         self.client.clone()
     }
@@ -257,7 +259,8 @@ impl Informers {
         }
     }
 
-    /// Whether every informer that was asked for here has had its first full list.
+    /// Whether every informer requested through this handle has synced its initial list.
+    #[doc(alias = "has_synced")]
     pub fn are_synced(&self) -> bool {
         self.used.lock().values().all(|informer| informer.is_synced())
     }
@@ -285,7 +288,7 @@ impl Informers {
         self.used.lock().values().filter(|informer| !late.contains(&informer.kind_id())).cloned().collect()
     }
 
-    /// Shows every object to every handler again.
+    /// Resyncs every informer: redelivers every cached object to every handler.
     pub fn resync(&self) {
         let informers: Vec<_> = self.shared.lock().erased.values().flatten().cloned().collect();
         informers.iter().for_each(|informer| informer.resync());

@@ -6,17 +6,18 @@ use crate::metrics::Tally;
 use jiff::Timestamp;
 use std::time::Duration;
 
-/// One look at a key, once its plan has been carried out and before anything is told about that.
+/// One reconciliation of a key, after its plan has been executed and before its report is.
+#[doc(alias = "Reconciliation")]
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Look<'a> {
     /// What the plan asked for.
     pub steps: Steps,
-    /// Whether all of it was done.
+    /// The result of executing the plan.
     pub outcome: &'a Result<()>,
-    /// What is to be told.
+    /// The plan that reports the outcome.
     pub report: &'a Plan,
-    /// How long all this took.
+    /// The duration of the reconciliation.
     pub took: Duration,
     /// The time.
     pub now: Timestamp,

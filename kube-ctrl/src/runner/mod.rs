@@ -1,16 +1,16 @@
-//! What runs every controller: informers, queue, workers, executor, events.
+//! The controller runtime: informers, work queue, workers, executor and event recorder.
 //!
-//! A controller is a type that implements [`Reconcile`]. [`ControllerManager::with`](crate::ControllerManager::with) runs one beside those of
-//! this crate, or alone where [`Config::controllers`](crate::Config::controllers) is empty. A program that wants neither puts the parts together
-//! itself: [`Informers`] and a [`Queue`] into a [`Wiring`], whose [`refill`](Wiring::refill) runs beside a [`Worker`] over an [`Executor`],
-//! as does [`Queue::follow`].
+//! A controller is a type that implements [`Reconcile`]. [`ControllerManager::with`](crate::ControllerManager::with)
+//! runs one alongside the built-in controllers, or alone if [`Config::controllers`](crate::Config::controllers) is
+//! empty. To do without the manager, combine [`Informers`] and a [`Queue`] in a [`Wiring`], and run its
+//! [`refill`](Wiring::refill) and [`Queue::follow`] alongside a [`Worker`] with an [`Executor`].
 //!
 //! | module | what it is |
 //! |---|---|
-//! | `reconcile` | the trait a controller implements, and how it says what it watches |
+//! | `reconcile` | the trait a controller implements, and its watches |
 //! | `action` | what a plan can ask for |
-//! | `informers` | caches, one per kind, with own writes visible at once; each is an [`Informer`] of the crate `kube-ctrl-informer` |
-//! | `queue`, `load`, `refill`, `worker` | keys, how many may wait, back-off and the loop |
+//! | `informers` | caches, one per kind, with read-your-writes consistency; each is an [`Informer`] of the crate `kube-ctrl-informer` |
+//! | `queue`, `load`, `refill`, `worker` | the work queue, its limits, backoff and the reconcile loop |
 //! | `executor`, `recorder` | actions and events through the API |
 
 mod action;

@@ -20,9 +20,9 @@ use std::any::Any;
 use std::fmt::{self, Debug};
 use std::sync::Arc;
 
-/// A kind that informers hold decoded and plans handle typed.
+/// A kind that informers cache and plans handle as a typed object.
 ///
-/// Every built-in kind is one. A program makes its own by saying where its API is:
+/// Every built-in kind implements it. For a custom resource (CRD), implement it by providing the kind's API:
 ///
 /// ```
 /// # use kube_ctrl::runner::Kind;

@@ -15,12 +15,13 @@ const BASE_DELAY: Duration = Duration::from_millis(5);
 /// No retry waits longer.
 const MAX_DELAY: Duration = Duration::from_secs(1000);
 
-/// A queue in which a key is at most once, and is handed to one worker at a time: a key added while it is
-/// being worked on comes again when the worker is done.
+/// A deduplicating work queue. A key is handed to one worker at a time; a key added while it is being processed is
+/// requeued when the worker is done.
 ///
-/// The keys waiting are bounded, in number and in bytes. One that finds the queue full is dropped and
-/// [`Queue::overflowed`] turns true, upon which the runner adds the keys of all that the controller watches, as
-/// there is room for them: nothing is lost.
+/// The queued keys are bounded in number and in bytes. A key that finds the queue full is dropped and
+/// [`Queue::overflowed`] becomes true. The runner then requeues the keys of everything that the controller watches, as
+/// room becomes available, so nothing is lost.
+#[doc(alias = "workqueue")]
 #[derive(Debug)]
 pub struct Queue {
     state: Mutex<State>,
@@ -85,7 +86,7 @@ impl Queue {
         self.wake.notify_one();
     }
 
-    /// Adds a key after its back-off: 5 ms, doubled with each call since the last [`Queue::forget`], up to 1000 s.
+    /// Adds a key after its backoff: 5 ms, doubled with each call since the last [`Queue::forget`], up to 1000 s.
     pub fn add_rate_limited(&self, key: Key) {
         let delay = {
             let mut state = self.state.lock();
@@ -98,7 +99,8 @@ impl Queue {
         self.add_after(key, delay);
     }
 
-    /// Makes every delayed key due whenever `clock` is set, since most delays end at a wall time. Does not return.
+    /// Makes every delayed key due whenever `clock` is stepped, since most delays end at a wall-clock time. Never
+    /// returns.
     pub async fn follow(&self, clock: Clock) {
         let mut known = clock.step();
         loop {
@@ -113,7 +115,7 @@ impl Queue {
         }
     }
 
-    /// Resets the back-off of a key.
+    /// Resets the backoff of a key.
     pub fn forget(&self, key: &Key) {
         self.state.lock().failures.remove(key);
     }
@@ -153,7 +155,7 @@ impl Queue {
         }
     }
 
-    /// Says that the work on a key is finished.
+    /// Marks a key as processed.
     pub fn done(&self, key: &Key) {
         self.done_for(key, Duration::ZERO);
     }

@@ -11,24 +11,25 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A controller: for a key, observe what there is, plan what to do about it, and report how that went.
+/// A controller's reconciler: for a key, observe the current state, plan the actions, and report the outcome.
 ///
-/// The runner calls the three in this order, for one key never concurrently. `observe` reads caches (and only where
-/// no cache can answer, the API); `plan` and `report` are pure. A failed action or observation brings the key back
-/// with back-off; a change to a watched object brings it back at once.
+/// The runner calls the three in this order, never concurrently for one key. `observe` reads the informer caches, and
+/// the API server only where no cache can answer; `plan` and `report` are pure. A failed action or observation requeues
+/// the key with backoff; a change to a watched object enqueues it immediately.
+#[doc(alias("Controller", "Reconciler"))]
 pub trait Reconcile: Send + Sync + 'static {
-    /// Everything the plan looks at.
+    /// The observed state that the plan is computed from.
     type View: Send + Sync;
 
     /// Upstream's name of the controller, for example `deployment-controller`. Events carry it as their source.
     fn name(&self) -> &'static str;
 
-    /// How many keys are worked on at once.
+    /// How many keys are reconciled concurrently.
     fn workers(&self) -> usize {
         5
     }
 
-    /// Says which changes bring which keys.
+    /// Sets up the watches: which changes enqueue which keys.
     fn wire(&self, wiring: &Wiring);
 
     /// Gathers what the plan needs; none if there is nothing to do for the key.
@@ -37,24 +38,24 @@ pub trait Reconcile: Send + Sync + 'static {
     /// Decides what to do.
     fn plan(&self, view: &Self::View, now: Timestamp) -> Plan;
 
-    /// Decides what to tell about it, once the plan has been carried out.
+    /// Decides what to report, once the plan has been executed.
     fn report(&self, _view: &Self::View, _outcome: &Result<()>, _now: Timestamp) -> Plan {
         Plan::nothing()
     }
 
-    /// Says what to count of a look at a key, under the names in [`metrics`](crate::metrics). It is counted once all that `report` asked
-    /// for is done.
+    /// Returns the samples to record for one reconciliation, under the names in [`metrics`](crate::metrics). They are
+    /// recorded once the actions of `report` are done.
     fn count(&self, _view: &Self::View, _look: &Look<'_>) -> Vec<Tally> {
         Vec::new()
     }
 
-    /// Says how things stand, under the names in [`metrics`](crate::metrics), whenever somebody reads these.
+    /// Returns the current gauge values, under the names in [`metrics`](crate::metrics). Called on every scrape.
     fn measure(&self) -> Vec<Tally> {
         Vec::new()
     }
 }
 
-/// Connects the informers to a controller's queue.
+/// Connects informers to a controller's work queue.
 pub struct Wiring {
     informers: Arc<Informers>,
     queue: Arc<Queue>,
@@ -73,17 +74,18 @@ impl Wiring {
         Self { informers, queue, walks: Mutex::default() }
     }
 
-    /// Keeps the queue from losing anything, by what the controller has said that it watches. Does not return.
+    /// Requeues the keys of everything that the controller watches whenever the work queue has overflowed. Never
+    /// returns.
     pub fn refill(self) -> impl Future<Output = ()> + Send + 'static {
         refill(self.queue, self.walks.into_inner())
     }
 
-    /// The controller's queue, to add keys from elsewhere; [`Wiring::found`] says which.
+    /// The controller's work queue, for adding keys from other sources; declare those with [`Wiring::found`].
     pub fn queue(&self) -> Arc<Queue> {
         self.queue.clone()
     }
 
-    /// Every change of a kind brings the keys that `keys` names.
+    /// Watches a kind: every change enqueues the keys that `keys` returns.
     pub fn watch<K: Kind>(
         &self,
         keys: impl Fn(&Change<K>) -> Vec<Key> + Send + Sync + 'static,
@@ -111,17 +113,17 @@ impl Wiring {
         informer
     }
 
-    /// Says how all keys are found that come from elsewhere: they are asked for when the queue had no room for some.
+    /// Registers a function that lists all keys from other sources. It is called after the work queue has overflowed.
     pub fn found(&self, keys: impl Fn() -> Keys + Send + Sync + 'static) {
         self.walks.lock().push(Box::new(keys));
     }
 
-    /// Every change of an object brings its own key.
+    /// Watches the primary kind: every change to an object enqueues its own key.
     pub fn primary<K: Kind>(&self) -> Informer<K> {
         self.watch::<K>(|change| change.latest().map(|object| Key::of(object.as_ref())).into_iter().collect())
     }
 
-    /// Brings a key once, at start.
+    /// Enqueues a key once, at startup.
     pub fn once(&self, key: Key) {
         self.queue.add(key.clone());
         self.found(move || Box::new(std::iter::once(key.clone())));

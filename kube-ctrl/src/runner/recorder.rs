@@ -5,7 +5,8 @@ use crate::Clock;
 use kube::Client;
 use kube_ctrl_informer::events::{self, EventWriter, Happening};
 
-/// The sending half: recording never blocks. Cheap to clone.
+/// An event recorder. Recording never blocks. Cheap to clone.
+#[doc(alias = "EventRecorder")]
 #[derive(Clone, Debug)]
 pub struct Recorder(events::Recorder);
 

@@ -9,7 +9,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// How often a walk looks whether there is room again.
 const WAIT: Duration = Duration::from_millis(50);
 
-/// Keys that are found while somebody asks for the next one.
+/// A lazy iterator of keys.
 pub type Keys = Box<dyn Iterator<Item = Key> + Send>;
 
 /// Finds the keys of all that a controller may have to look at.
@@ -21,7 +21,7 @@ pub(super) type Walk = Box<dyn Fn() -> Keys + Send + Sync>;
 pub(super) async fn refill(queue: Arc<Queue>, walks: Vec<Walk>) {
     loop {
         queue.dropped().await;
-        tracing::debug!("a queue was full: looking at everything again");
+        tracing::debug!("work queue overflowed, requeueing all keys");
         for walk in &walks {
             for key in walk() {
                 while !queue.has_room() {

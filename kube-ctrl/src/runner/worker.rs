@@ -21,9 +21,9 @@ const SHORT: Duration = Duration::from_micros(200);
 /// How long one observation and its actions may take before the key is given up for now.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// One controller with what it needs to run.
+/// A controller with its work queue and executor.
 ///
-/// Several tasks may run the same worker: a key is with one of them at a time.
+/// Several tasks may run the same worker: only one of them processes a given key at a time.
 pub struct Worker<R> {
     controller: Arc<R>,
     queue: Arc<Queue>,
@@ -55,7 +55,7 @@ impl<R: Reconcile> Worker<R> {
         Self { metrics, ..self }
     }
 
-    /// Works on keys until the queue closes, or until `shutdown` in the middle of one.
+    /// Reconciles keys until the queue closes or until `shutdown`, which interrupts the current key.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         while let Some(key) = self.queue.next().await {
             let (began, mut busy) = (Instant::now(), Duration::ZERO);
@@ -105,7 +105,7 @@ impl<R: Reconcile> Worker<R> {
             }
             Err(Error::Terminating(_)) => self.queue.forget(key),
             Err(error) => {
-                tracing::debug!(controller = self.controller.name(), %key, %error, "will retry");
+                tracing::debug!(controller = self.controller.name(), %key, %error, "reconcile failed, requeueing");
                 self.queue.add_rate_limited(key.clone());
             }
         }

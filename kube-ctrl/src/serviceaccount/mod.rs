@@ -1,4 +1,4 @@
-//! What every namespace has: the service account `default` and the config map `kube-root-ca.crt`.
+//! Creates the ServiceAccount `default` and the ConfigMap `kube-root-ca.crt` in every namespace.
 
 use crate::Result;
 use crate::metrics::Tally;
@@ -22,7 +22,7 @@ pub struct ServiceAccountController {
     accounts: Informer<ServiceAccount>,
 }
 
-/// The controller `root-ca-cert-publisher`: every active namespace has the cluster's certificate authority.
+/// The controller `root-ca-cert-publisher`: publishes the cluster's CA bundle in every active namespace.
 #[derive(Debug)]
 pub struct RootCaPublisher {
     namespaces: Informer<Namespace>,
@@ -31,7 +31,7 @@ pub struct RootCaPublisher {
 }
 
 impl ServiceAccountController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { namespaces: informers.get(), accounts: informers.get() }
     }

@@ -21,8 +21,9 @@ pub(crate) const YEAR: Duration = Duration::from_hours(24 * 365);
 
 /// The controller `legacy-serviceaccount-token-cleaner-controller`.
 ///
-/// It is about the tokens that Kubernetes once made for every account by itself: those that their accounts name. One that has not been used
-/// for a year, and that no pod names, is first marked as invalid and deleted after another year.
+/// It handles the legacy token Secrets that Kubernetes used to generate for every ServiceAccount: those that their
+/// ServiceAccount references. One that has been unused for a year and that no pod references is marked invalid, and
+/// deleted after another year.
 #[derive(Debug)]
 pub struct LegacyTokenCleaner {
     secrets: Informer<Secret>,
@@ -32,7 +33,7 @@ pub struct LegacyTokenCleaner {
     period: Duration,
 }
 
-/// A token that was made by itself, and that no pod names.
+/// An auto-generated token Secret that no pod references.
 #[derive(Debug)]
 pub struct Unused {
     pub(super) secret: Arc<Secret>,
@@ -41,7 +42,7 @@ pub struct Unused {
 }
 
 impl LegacyTokenCleaner {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let accounts: Informer<ServiceAccount> = informers.get();
         accounts.index(BY_OTHER, |account| secrets_of(account).iter().map(ToString::to_string).collect());
@@ -54,7 +55,7 @@ impl LegacyTokenCleaner {
         }
     }
 
-    /// The same with the period of a configuration in the place of a year.
+    /// Creates the legacy token cleaner with the clean-up period of `config` instead of a year.
     pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
         Self { period: config.legacy_token_period, ..Self::new(informers) }
     }

@@ -1,7 +1,7 @@
-//! Fills in the Secrets that ask for a service account's token, and deletes them with the account.
+//! Populates service account token Secrets, and deletes them with their ServiceAccount.
 //!
-//! The token comes from the API server, bound to its Secret, so that no signing key is needed here and the token is worth nothing once the
-//! Secret is gone. It is valid for as long as the API allows, 136 years.
+//! The token is requested from the API server and bound to its Secret, so this controller needs no signing key and
+//! deleting the Secret revokes the token. It has the longest lifetime that the API allows, 136 years.
 
 mod cleaner;
 #[cfg(test)]
@@ -37,7 +37,7 @@ pub struct TokenController {
     root_ca: String,
 }
 
-/// What has to happen to a Secret, or to the accounts that name one which is gone.
+/// The work for a token Secret, or for the ServiceAccounts that reference a deleted one.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum View {

@@ -1,4 +1,4 @@
-//! Ranges of service addresses stay for as long as an address of a service has no other range.
+//! Protects a ServiceCIDR from deletion while it contains a Service IP that no other ServiceCIDR covers.
 
 #[cfg(test)]
 mod tests;
@@ -27,7 +27,7 @@ pub struct ServiceCidrController {
     addresses: Informer<IPAddress>,
 }
 
-/// A range, and whether addresses of services would be lost with it.
+/// A ServiceCIDR, and whether deleting it would orphan Service IPs.
 #[derive(Debug)]
 pub struct View {
     range: Arc<ServiceCIDR>,
@@ -35,7 +35,7 @@ pub struct View {
 }
 
 impl ServiceCidrController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { ranges: informers.get(), addresses: informers.get() }
     }

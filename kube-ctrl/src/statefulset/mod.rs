@@ -1,8 +1,9 @@
-//! Keeps the pods of each StatefulSet: one for each ordinal, with a name, a host name and claims that stay.
+//! Manages the pods of each StatefulSet: one per ordinal, with a stable name, hostname and PVCs.
 //!
-//! Pods come in order of their ordinals and go in the opposite one, each when those before it are available, unless the set's pods are managed
-//! in parallel. An update replaces them from the highest ordinal down to the partition. At most `maxUnavailable` are in replacement; a pod of
-//! an old version that is not available anyway is replaced even where no available one may be.
+//! Pods are created in ordinal order and deleted in reverse, each once its predecessors are available, unless
+//! `podManagementPolicy` is `Parallel`. A rolling update replaces them from the highest ordinal down to the partition,
+//! at most `maxUnavailable` at a time. A pod of an old revision that is already unavailable is replaced even when that
+//! limit is reached.
 
 mod claims;
 mod events;
@@ -35,7 +36,7 @@ pub struct StatefulSetController {
     claims: Informer<PersistentVolumeClaim>,
 }
 
-/// What the plan for one StatefulSet looks at.
+/// The observed state of one StatefulSet.
 #[derive(Debug)]
 pub struct View {
     set: Arc<StatefulSet>,
@@ -48,7 +49,7 @@ pub struct View {
 }
 
 impl StatefulSetController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (pods, revisions): (Informer<Pod>, Informer<ControllerRevision>) =
             (informers.get(), informers.get());

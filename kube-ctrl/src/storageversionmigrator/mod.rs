@@ -1,7 +1,8 @@
-//! Has every object of a resource written anew when a StorageVersionMigration (`storagemigration.k8s.io/v1beta1`) asks for it.
+//! Rewrites every object of a resource when a StorageVersionMigration (`storagemigration.k8s.io/v1beta1`) requests it.
 //!
-//! Each gets a patch that changes nothing, upon which a server stores it in today's version and under today's key. The objects are listed
-//! page by page. After a restart the list begins again, and passes over what has been written since the migration began.
+//! Each object gets a no-op patch, which makes the API server store it in the current storage version and with the
+//! current encryption key. The list is paginated. After a restart it starts over, and skips objects written since the
+//! migration began.
 
 mod migration;
 mod plan;
@@ -31,7 +32,7 @@ pub struct Migrator {
     places: Mutex<HashMap<Option<String>, String>>,
 }
 
-/// A migration that is not over, and what it has to do next.
+/// An unfinished migration and its next step.
 #[derive(Debug)]
 pub struct View {
     migration: Arc<Migration>,
@@ -46,7 +47,7 @@ enum Found {
 }
 
 impl Migrator {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { informers: informers.clone(), migrations: informers.get(), places: Mutex::default() }
     }

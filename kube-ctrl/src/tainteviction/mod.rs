@@ -1,4 +1,4 @@
-//! Drives pods from nodes whose `NoExecute` taints they do not tolerate, or not for long.
+//! Evicts pods from nodes with `NoExecute` taints that they do not tolerate, or once their `tolerationSeconds` expire.
 
 mod plan;
 #[cfg(test)]
@@ -36,7 +36,7 @@ pub struct View {
 }
 
 impl TaintEvictionController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_NODE, pods::node_words);

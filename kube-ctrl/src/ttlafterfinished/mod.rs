@@ -1,4 +1,4 @@
-//! Deletes jobs that have been over for as long as they say.
+//! Deletes finished Jobs once their `ttlSecondsAfterFinished` has expired.
 
 use crate::Result;
 use crate::job::finished;
@@ -16,7 +16,7 @@ pub struct TtlAfterFinishedController {
 }
 
 impl TtlAfterFinishedController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { jobs: informers.get() }
     }

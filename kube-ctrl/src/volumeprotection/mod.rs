@@ -1,5 +1,7 @@
-//! Volumes, claims and classes of volume attributes that are deleted while they are used stay until they are not: the API server protects
-//! each new volume and claim with a finalizer, and these controllers take it away. Those from before that, and classes, get theirs here.
+//! Storage object in use protection: a deleted PV, PVC or VolumeAttributesClass remains until it is unused.
+//!
+//! The API server adds a finalizer to each new PV and PVC, and these controllers remove it. They also add it to older
+//! PVs and PVCs, and to VolumeAttributesClasses.
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +26,7 @@ const BY_CLASS: &str = "attributes class";
 /// The index of pods by the claims they use.
 const BY_CLAIM: &str = "volume claims";
 
-/// Lets claims go that no pod uses.
+/// Removes the protection finalizer from deleted PVCs that no pod uses.
 #[derive(Debug)]
 pub struct ClaimProtectionController {
     informers: Arc<Informers>,
@@ -32,13 +34,13 @@ pub struct ClaimProtectionController {
     pods: Informer<Pod>,
 }
 
-/// Lets volumes go that belong to no claim.
+/// Removes the protection finalizer from deleted PVs that are not bound to a PVC.
 #[derive(Debug)]
 pub struct VolumeProtectionController {
     volumes: Informer<PersistentVolume>,
 }
 
-/// Lets classes of volume attributes go that no volume and no claim has.
+/// Removes the protection finalizer from deleted VolumeAttributesClasses that no PV or PVC uses.
 #[derive(Debug)]
 pub struct ClassProtectionController {
     classes: Informer<VolumeAttributesClass>,
@@ -46,7 +48,7 @@ pub struct ClassProtectionController {
     claims: Informer<PersistentVolumeClaim>,
 }
 
-/// An object whose finalizer has to come, or to go once it is not used.
+/// An object whose finalizer must be added, or removed once it is unused.
 #[derive(Debug)]
 pub struct Protected<K> {
     object: Arc<K>,
@@ -54,7 +56,7 @@ pub struct Protected<K> {
 }
 
 impl ClaimProtectionController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_CLAIM, |pod| claims_of(pod).iter().map(ToString::to_string).collect());
@@ -74,7 +76,7 @@ impl ClaimProtectionController {
                 Event::Applied(pod) if claims_of(&pod).contains(key) => return Ok(true),
                 // Nothing would tell when it goes.
                 Event::Unreadable(pod) if claims_of(&legible(&pod)).contains(key) => {
-                    return Err(Error::Pending(format!("the pod {} uses the claim", pod.key())));
+                    return Err(Error::Pending(format!("PVC is in use by pod {}", pod.key())));
                 }
                 Event::Listed(_) => return Ok(false),
                 _ => {}
@@ -86,14 +88,14 @@ impl ClaimProtectionController {
 }
 
 impl VolumeProtectionController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         Self { volumes: informers.get() }
     }
 }
 
 impl ClassProtectionController {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (volumes, claims) = (informers.get(), informers.get());
         Informer::index(&volumes, BY_CLASS, classes_of_volume);

@@ -82,6 +82,6 @@ impl Holders<'_> {
         let metadata = &self.services.iter().find(|service| points(service).any(&is_asked))?.metadata;
         let [namespace, name] =
             [&metadata.namespace, &metadata.name].map(|part| part.as_deref().unwrap_or_default());
-        Some(format!("{asked} is where the load balancer of Service {namespace}/{name} is"))
+        Some(format!("{asked} is the load balancer address of Service {namespace}/{name}"))
     }
 }

@@ -60,7 +60,7 @@ fn security_32_a_node_serves_as_itself_only() {
     check("system:node:two", &["two", "192.0.2.2"], None);
     check("system:node:two", &["192.0.2.2"], None);
     check("system:node:two", &[], Some("subjectAltName is required"));
-    check("system:node:three", &["three"], Some("somebody else"));
+    check("system:node:three", &["three"], Some("is not the requester"));
     check("system:node:two", &["two", "192.0.2.3"], Some("192.0.2.3 is the address of three"));
     check("system:node:two", &["192.0.2.1"], Some("not the node's address"));
     check("system:node:two", &["127.0.0.1"], Some("not the node's address"));
@@ -86,7 +86,7 @@ fn security_32_a_node_serves_as_no_load_balancer() {
         check(("system:node:two", &["two", asked]), &two, holders, &[], expected);
     };
     check("203.0.113.8", None);
-    check("203.0.113.7", Some("203.0.113.7 is where the load balancer of Service shop/web is"));
+    check("203.0.113.7", Some("203.0.113.7 is the load balancer address of Service shop/web"));
     check("::ffff:203.0.113.7", Some("load balancer"));
     check("two.balancers.example", Some("load balancer"));
 }

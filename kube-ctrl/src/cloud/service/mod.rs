@@ -23,7 +23,8 @@ const LEAVING: &str = "ToBeDeletedByClusterAutoscaler";
 /// The first retry after a failure of the cloud, and the last: each comes after twice as long.
 const RETRY: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(300)];
 
-/// The controller `service-lb-controller`: a service of type `LoadBalancer` that names no class of its own gets one from the cloud.
+/// The controller `service-lb-controller`: provisions a cloud load balancer for each Service of type `LoadBalancer`
+/// that has no `loadBalancerClass`.
 #[derive(Debug)]
 pub struct ServiceController {
     services: Informer<Service>,
@@ -48,32 +49,32 @@ struct Wanted {
     nodes: BTreeSet<String>,
 }
 
-/// How far a service is.
+/// The state of a Service's load balancer.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum View {
-    /// It has to be kept from vanishing before there is a load balancer.
+    /// The Service needs its finalizer before a load balancer is created.
     Unprotected(Arc<Service>),
-    /// The cloud was asked for its load balancer.
+    /// The cloud provider was asked to ensure the load balancer.
     Balanced {
         /// The service.
         service: Arc<Service>,
-        /// Where it is reached.
+        /// The load balancer's status, or the provider's error.
         answer: std::result::Result<LoadBalancerStatus, CloudError>,
-        /// Whether there is a node to lead to.
+        /// Whether there is a backend node.
         has_nodes: bool,
-        /// Whether nothing but the nodes has changed since it was made.
+        /// Whether only the nodes have changed since the load balancer was created.
         is_update: bool,
-        /// When a failure is tried again.
+        /// The delay before a failure is retried.
         retry: Duration,
     },
-    /// The cloud was asked to take its load balancer away.
+    /// The cloud provider was asked to delete the load balancer.
     Removed {
         /// The service.
         service: Arc<Service>,
-        /// How that went.
+        /// The result of the deletion.
         answer: std::result::Result<(), CloudError>,
-        /// When a failure is tried again.
+        /// The delay before a failure is retried.
         retry: Duration,
     },
 }

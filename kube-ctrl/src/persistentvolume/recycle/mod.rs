@@ -25,8 +25,8 @@ pub(crate) const RECYCLER_IMAGE: &str = "registry.k8s.io/build-image/debian-base
 /// What the names of the pods begin with.
 const PREFIX: &str = "recycler-for-";
 
-/// Makes a released folder of a node, or an NFS share, available again once the pod `recycler-for-VOLUME` has
-/// removed all that is in it. A pod that fails stays, for its log; whoever deletes it asks for another attempt.
+/// Makes a released `hostPath` or NFS volume available again once the pod `recycler-for-VOLUME` has scrubbed it. A
+/// failed pod is kept for its log; deleting it triggers another attempt.
 #[derive(Debug)]
 pub struct Recycler {
     informers: Arc<Informers>,
@@ -35,7 +35,7 @@ pub struct Recycler {
     templates: Templates,
 }
 
-/// A volume, and how far its emptying is.
+/// A PV and the progress of its recycling.
 #[derive(Debug)]
 pub struct RecycleView {
     /// `None`: there is nothing to empty.
@@ -47,7 +47,7 @@ pub struct RecycleView {
 }
 
 impl Recycler {
-    /// A controller over shared informers.
+    /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let templates = Templates::new(&config.recycler_templates, &config.recycler_image);
         let pods = informers.get::<Pod>();

@@ -5,12 +5,13 @@ use k8s_openapi::api::core::v1::{Container, PersistentVolume, Pod, PodSpec, Volu
 
 const FOLDER: &str = "/scrub";
 
-/// Pods that empty volumes in their own way. The first volume of such a pod becomes the one to be emptied, and its name `recycler-for-VOLUME`.
-/// Unless it says otherwise it runs once, in the namespace `default`, on a node that has the volume.
+/// Custom recycler pod templates. The pod's first volume is replaced by the one to scrub, and its name by
+/// `recycler-for-VOLUME`. Unless the template says otherwise, it runs once, in the namespace `default`, on a node that
+/// has the volume.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct RecyclerTemplates {
-    /// For folders of nodes.
+    /// For `hostPath` volumes.
     pub host_path: Option<Pod>,
     /// For NFS shares.
     pub nfs: Option<Pod>,
@@ -26,7 +27,7 @@ impl RecyclerTemplates {
         };
         match self.host_path.iter().chain(&self.nfs).all(|pod| mounts(pod).is_some()) {
             true => Ok(()),
-            false => Err(Error::Config("no container of a recycler's template mounts its first volume")),
+            false => Err(Error::Config("no container of the recycler pod template mounts its first volume")),
         }
     }
 }
