@@ -21,19 +21,19 @@ pub enum Error {
         complaints: Vec<Complaint>,
     },
     /// A document is not well-formed: a configuration, or an object that an extender or a benchmark is to read.
-    #[error("cannot decode a document")]
+    #[error("failed to decode document")]
     Decode(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A quantity such as `100m` or `1Gi` is malformed; the object that holds it is at fault.
     #[error("invalid quantity {0:?}")]
     Quantity(String),
     /// The object exists no more; drop the work.
-    #[error("{0} is gone")]
+    #[error("{0} no longer exists")]
     Gone(String),
     /// Somebody else changed the object first; look again and retry.
     #[error("conflict on {0}")]
     Conflict(String),
     /// A permit plugin refused the pod after its node was chosen; retry later.
-    #[error("plugin {plugin} refused the pod: {reason}")]
+    #[error("plugin {plugin} rejected the pod: {reason}")]
     Refused {
         /// The plugin's name.
         plugin: &'static str,
@@ -58,7 +58,7 @@ pub enum Error {
         reason: String,
     },
     /// The API server did not answer as hoped; retry later.
-    #[error("the API server did not accept the request")]
+    #[error("API request failed")]
     Api(#[source] Box<kube::Error>),
 }
 

@@ -54,7 +54,7 @@
 //! - A selector of devices that fails while victims are looked for is one reason among others; upstream gives up the preemption. Where a
 //!   node has too few devices left to meet a request, none of them is held against a selector, so that it cannot fail there.
 //! - Of victims that have not started those that were placed last are the first to go; upstream's order is then by chance.
-//! - Errors of a configuration begin with `invalid configuration` or `cannot decode a document`, and those of arguments name their path in
+//! - Errors of a configuration begin with `invalid configuration` or `failed to decode document`, and those of arguments name their path in
 //!   the document where upstream names the plugin that could not be made. A negative weight is accepted.
 //!
 //! # Modules

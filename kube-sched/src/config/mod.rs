@@ -78,7 +78,7 @@ impl Config {
             ));
         }
         if self.max_bindings == 0 || self.max_reports == 0 {
-            return Err(Error::Config("bounds must be positive".to_owned()));
+            return Err(Error::Config("limits must be positive".to_owned()));
         }
         self.queue.validate()?;
         self.profiles.iter().try_for_each(Profile::validate)

@@ -114,7 +114,9 @@ impl Binder<'_> {
             }
             match extender.bind(binding).await {
                 Ok(()) => return Ok(true),
-                Err(error) if config.ignorable => tracing::info!(%error, "binding without an extender"),
+                Err(error) if config.ignorable => {
+                    tracing::info!(%error, "extender bind failed, skipping ignorable extender")
+                }
                 Err(error) => return Err(error.into()),
             }
         }

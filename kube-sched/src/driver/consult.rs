@@ -122,7 +122,7 @@ impl<'a> Consultation<'a> {
             let scores = match extender.prioritize(&self.pod, &offers).await {
                 Ok(scores) => scores,
                 Err(error) => {
-                    tracing::debug!(%error, "no score from an extender");
+                    tracing::debug!(%error, "extender prioritize call failed, ignoring its scores");
                     continue;
                 }
             };
@@ -190,7 +190,7 @@ fn tolerate<T>(extender: &Extender, answer: Result<T, Error>) -> Result<Option<T
     match answer {
         Ok(answer) => Ok(Some(answer)),
         Err(error) if extender.config().ignorable => {
-            tracing::info!(%error, "going on without an extender");
+            tracing::info!(%error, "extender call failed, skipping ignorable extender");
             Ok(None)
         }
         Err(error) => Err(error),

@@ -95,7 +95,7 @@ impl Reporter {
             Err(_) => Attempt::Refused,
         };
         if let Err(error) = result {
-            tracing::warn!(%error, pod = %duty.key(), ?attempt, "cannot write the status");
+            tracing::warn!(%error, pod = %duty.key(), ?attempt, "failed to update pod status");
         }
         self.outbox.finished(duty.key(), attempt);
         if let (Attempt::Done, Duty::Eviction { victim, by, node }) = (attempt, &duty) {
@@ -119,7 +119,7 @@ impl Reporter {
         happening.action = action.into();
         happening.instance = self.instance.clone().into();
         if let Err(error) = self.events.write(&happening).await {
-            tracing::debug!(%error, "cannot record an event");
+            tracing::debug!(%error, "failed to write scheduling event");
         }
     }
 

@@ -96,7 +96,7 @@ impl Scheduler {
         let mut run = Loop::new(&self, reports, outbox);
         shutdown.run_until_cancelled(run.run()).await;
         if timeout(GRACE, run.finish()).await.is_err() || timeout(GRACE, &mut reporting).await.is_err() {
-            tracing::warn!("stopped before everything was written");
+            tracing::warn!("scheduler shutdown timed out with API writes pending");
             abort.cancel();
         }
     }
@@ -320,7 +320,7 @@ impl<'a> Loop<'a> {
         let Bound { queued, node, profile, started, result } = match bound {
             Ok(bound) => bound,
             // Panics are caught where they happen, and nothing aborts the task.
-            Err(error) => return tracing::error!(%error, "a binding was lost"),
+            Err(error) => return tracing::error!(%error, "pod binding task failed"),
         };
         let pod = Arc::clone(&queued.pod);
         let error = result.as_ref().err().map(|failure| &failure.error);
@@ -337,10 +337,10 @@ impl<'a> Loop<'a> {
         match result {
             Ok(()) => self.report(Report::Scheduled { pod, node }),
             Err(Failure { error: Error::Gone(_), .. }) => {
-                tracing::debug!(pod = %pod.key, "gone before it was bound");
+                tracing::debug!(pod = %pod.key, "pod deleted before binding");
             }
             Err(Failure { error, reason, message }) => {
-                tracing::warn!(pod = %pod.key, %node, %error, "binding failed");
+                tracing::warn!(pod = %pod.key, %node, %error, "pod binding failed");
                 self.refused(pod, reason, message, Nomination::Keep);
             }
         }
@@ -349,7 +349,7 @@ impl<'a> Loop<'a> {
     /// Hands an event over without waiting.
     fn report(&self, report: Report) {
         if self.reports.try_send((report, Instant::now())).is_err() {
-            tracing::debug!("too many events, dropping one");
+            tracing::debug!("event queue full, dropping scheduling event");
         }
     }
 

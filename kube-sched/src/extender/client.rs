@@ -142,7 +142,7 @@ impl Extender {
             .map_err(|error| self.error(error.to_string()))?;
         match timeout(self.config.http_timeout, self.client.request_text(request)).await {
             Ok(answer) => answer.map_err(|error| self.error(error.to_string())),
-            Err(_) => Err(self.error("no answer in time".to_owned())),
+            Err(_) => Err(self.error("request timed out".to_owned())),
         }
     }
 

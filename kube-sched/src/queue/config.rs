@@ -39,7 +39,8 @@ impl QueueConfig {
             || self.max_unschedulable.is_zero()
         {
             return Err(Error::Config(
-                "queue times must be positive, and the longest back-off at least the initial one".to_owned(),
+                "queue durations must be positive, and the maximum backoff at least the initial backoff"
+                    .to_owned(),
             ));
         }
         Ok(())
