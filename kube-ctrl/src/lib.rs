@@ -1,13 +1,12 @@
-//! Kubernetes controllers as pure plans, with one runner around them.
+//! Kubernetes controllers as pure reconcilers, with one shared runner.
 //!
-//! A controller here is three functions: what to observe for a key, what to do about it (pure), and what to
-//! report afterwards (pure). All the rest is one runner: shared caches, the queue with back-off, carrying out
-//! actions, events. The cluster is reached only through a [`kube::Client`], so the controllers also work
-//! against a stock Kubernetes API server.
+//! A controller is three functions: observe the state for a key, plan actions (pure), and report afterwards (pure).
+//! The runner does the rest: shared informer caches, the work queue with backoff, executing actions, and recording
+//! events. The cluster is accessed only through a [`kube::Client`], so the controllers also work against an upstream
+//! kube-apiserver.
 //!
-//! This crate does not serve an API, schedule pods or run them; it opens no socket, reads no environment and
-//! installs no subscriber. Time is tokio's clock and randomness a seed, so that a test can pass a day in a
-//! second.
+//! This crate does not serve an API, schedule pods or run them. It opens no sockets, reads no environment variables and
+//! installs no tracing subscriber. It uses tokio's clock and a seeded RNG, so a test can simulate a day in a second.
 //!
 //! ```
 //! use kube_ctrl::{Config, ControllerManager};
@@ -27,50 +26,50 @@
 //! # let _ = run;
 //! ```
 //!
-//! [`controllers()`] names those that [`ControllerManager`] runs by itself. [`cloud`] and [`localpath`] are for
-//! programs to add, as are controllers of their own, with [`ControllerManager::with`]. All act as the client's
-//! user, or each as the service account that upstream's has, with [`ControllerManager::acting_as`].
+//! [`controllers()`] lists the controllers that [`ControllerManager`] runs on its own. Add [`cloud`], [`localpath`] and
+//! custom controllers with [`ControllerManager::with`]. All controllers act as the client's user or, with
+//! [`ControllerManager::acting_as`], each as the same ServiceAccount as its upstream counterpart.
 //!
-//! A HorizontalPodAutoscaler needs an API server that has metrics: those of pods can come from the crate
-//! `kube-ctrl-metrics`.
+//! A HorizontalPodAutoscaler (HPA) needs an API server that serves metrics; the `kube-ctrl-metrics` crate can provide
+//! pod metrics.
 //!
-//! Not here are upstream's controllers for the `StorageVersion`s of API servers, taints of devices, warnings about SELinux, trust
-//! bundles and certificates of pods.
+//! Upstream's controllers for `StorageVersion`s, device taints, SELinux warnings, ClusterTrustBundles and pod
+//! certificates are not implemented.
 //!
-//! All controllers share one cache for each kind, the garbage collector too. A pod takes less than 6 KB there, all its
-//! indexes included: the growth of a process that gets 20,000 ordinary ones, as `tests/memory.rs` measures it. That is the part
-//! of it that they read; controllers of a program's own that ask for pods share a second cache and watch, with whole ones.
-//! After a start each controller begins as soon as its own kinds have been listed. Of Deployments only those that
-//! recreate wait for pods.
+//! All controllers, including the garbage collector, share one cache per kind. A cached pod takes less than 6 KB,
+//! indexes included, measured by `tests/memory.rs` as the growth of a process that receives 20,000 typical pods. That
+//! cache holds only the fields that the built-in controllers read; custom controllers that need pods share a second
+//! cache and watch with full objects. At startup each controller begins as soon as the caches of its own kinds have
+//! synced. Only Deployments with the `Recreate` strategy wait for the pod cache.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
-//! | [`runner`] | the trait, the caches, the queue, the actions: enough to write a controller of one's own |
-//! | [`leader`] | leader election by Lease, for any program |
-//! | [`metrics`] | what is counted |
-//! | [`namespace`], [`serviceaccount`] | namespaces: what every one has, and taking one apart |
-//! | [`deployment`], [`replicaset`], [`replicationcontroller`] | workloads that run on |
-//! | [`statefulset`], [`daemonset`] | those with a name for each pod, and with one pod for each node |
-//! | [`job`], [`cronjob`], [`ttlafterfinished`] | workloads that end, those by the clock, and their removal |
-//! | [`horizontalpodautoscaler`] | sizes that follow what is measured |
-//! | [`disruption`] | how many pods may be taken away at a time |
-//! | [`resourceclaim`] | pods' claims for devices |
-//! | [`endpointslice`], [`endpoints`] | which pods stand behind a service |
-//! | [`endpointslicemirroring`] | which addresses stand behind one without a selector |
-//! | [`servicecidr`] | ranges of service addresses |
-//! | [`nodeipam`], [`ttl`] | the pod networks of nodes, and how long they may keep what they have read |
-//! | [`nodelifecycle`], [`tainteviction`] | heartbeats of nodes, and what happens to pods of failing ones |
-//! | [`persistentvolume`], [`ephemeralvolume`] | volumes for claims, and claims for pods |
-//! | [`attachdetach`] | volumes of CSI drivers at the nodes that use them |
-//! | [`volumeexpansion`], [`volumeprotection`] | claims that grow, and volumes that stay while they are used |
-//! | [`localpath`] | a provisioner whose volumes are folders of a node |
-//! | [`serviceaccounttoken`], [`bootstraptoken`], [`certificates`] | who may come in, and as whom |
-//! | [`clusterroleaggregation`] | cluster roles that are made of others |
-//! | [`policystatus`] | whether admission policies make sense |
-//! | [`storageversionmigrator`] | objects written anew, in the version and with the key that the server has now |
-//! | [`resourcequota`] | what is used of each quota |
-//! | [`cloud`] | load balancers, routes and machines of a cloud, or of this machine |
-//! | [`garbagecollector`], [`podgc`] | deleting what nobody wants any more |
+//! | [`runner`] | the controller trait, caches, work queue and actions: enough to write a custom controller |
+//! | [`leader`] | Lease-based leader election, for any program |
+//! | [`metrics`] | Prometheus metrics |
+//! | [`namespace`], [`serviceaccount`] | namespace finalization; each namespace's default objects |
+//! | [`deployment`], [`replicaset`], [`replicationcontroller`] | long-running workloads |
+//! | [`statefulset`], [`daemonset`] | workloads with stable pod identities, and with one pod per node |
+//! | [`job`], [`cronjob`], [`ttlafterfinished`] | batch workloads, their schedules and their cleanup |
+//! | [`horizontalpodautoscaler`] | scaling on metrics (HPA) |
+//! | [`disruption`] | PodDisruptionBudget (PDB) status |
+//! | [`resourceclaim`] | pods' ResourceClaims, for dynamic resource allocation (DRA) |
+//! | [`endpointslice`], [`endpoints`] | EndpointSlices and Endpoints of Services |
+//! | [`endpointslicemirroring`] | EndpointSlices of Services without a selector |
+//! | [`servicecidr`] | ServiceCIDRs |
+//! | [`nodeipam`], [`ttl`] | nodes' pod CIDRs, and the TTL of kubelets' Secret and ConfigMap caches |
+//! | [`nodelifecycle`], [`tainteviction`] | node heartbeats, and eviction of pods from failing nodes |
+//! | [`persistentvolume`], [`ephemeralvolume`] | binding PVCs to PVs, and PVCs for generic ephemeral volumes |
+//! | [`attachdetach`] | attaching and detaching CSI volumes |
+//! | [`volumeexpansion`], [`volumeprotection`] | PVC expansion, and storage object in use protection |
+//! | [`localpath`] | a provisioner whose volumes are directories on a node |
+//! | [`serviceaccounttoken`], [`bootstraptoken`], [`certificates`] | ServiceAccount tokens, bootstrap tokens and CSRs |
+//! | [`clusterroleaggregation`] | aggregated ClusterRoles |
+//! | [`policystatus`] | type checking of ValidatingAdmissionPolicies |
+//! | [`storageversionmigrator`] | rewriting objects with the current storage version and encryption key |
+//! | [`resourcequota`] | ResourceQuota usage |
+//! | [`cloud`] | load balancers, routes and instances of a cloud provider, or of the local host |
+//! | [`garbagecollector`], [`podgc`] | garbage collection of dependents and of pods |
 
 pub mod attachdetach;
 pub mod bootstraptoken;
@@ -136,3 +135,7 @@ pub use error::{Error, Result};
 pub use kube_ctrl_informer::Clock;
 pub use manager::ControllerManager;
 pub use metrics::Metrics;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,15 +1,15 @@
 //! The Kubernetes scheduler as a pure function, with a thin driver around it.
 //!
-//! [`schedule`](schedule()) takes a [`Snapshot`] of a cluster, a pod, a [`Profile`](framework::Profile) of plugins and a seeded generator and
-//! returns a [`Decision`] that explains itself. There is no I/O, clock or client inside, so it can be embedded in autoscalers,
-//! simulators and tests. [`Scheduler`] is the drop-in kube-scheduler: it feeds the same function from watches and binds
-//! pods through a [`kube::Client`].
+//! [`schedule`](schedule()) takes a [`Snapshot`] of a cluster, a pod, a [`Profile`](framework::Profile) of plugins and
+//! a seeded RNG, and returns a [`Decision`] with the reasons and scores behind it. It uses no I/O, clock or client, so
+//! it can be embedded in autoscalers, simulators and tests. [`Scheduler`] is the drop-in kube-scheduler: it feeds the
+//! same function from watches and binds pods through a [`kube::Client`].
 //!
-//! [`Settings`] reads a `KubeSchedulerConfiguration`. The crate does not elect a leader, serve HTTP or read files; the caller
-//! does. It never talks to nodes or to the store.
+//! [`Settings`] parses a `KubeSchedulerConfiguration`. Leader election, serving HTTP and reading files are left to the
+//! caller. The crate never talks to kubelets or to the store.
 //!
 //! # Why is this pod pending?
-//! After `cargo add kube-sched fastrand serde_json` and `cargo add k8s-openapi --features v1_35` this is a whole program:
+//! A complete program, after `cargo add kube-sched fastrand serde_json` and `cargo add k8s-openapi --features v1_35`:
 //! ```
 //! use k8s_openapi::api::core::v1::{Node, Pod};
 //! use kube_sched::{PodInfo, Snapshot, framework::Profile, schedule};
@@ -41,32 +41,35 @@
 //! ```
 //!
 //! # Memory
-//! A snapshot holds 1.1 KB for each node with two labels. A pod is 0.6 KB if it is like others of its workload, of whom it has but a
-//! [template](PodTemplate) then, and 6 KB if it is like no other. A whole process, the `kube-scheduler` among this workspace's
-//! examples, takes 52 MiB resident with 5,000 nodes and 11,000 pods, right after it has bound 10,000 of them: 12 MiB are the
-//! program, and about as much are the connections that bindings were made over, [`Config::max_bindings`] at a time.
+//! A snapshot takes 1.1 KB per node with two labels. A pod takes 0.6 KB if it shares a [template](PodTemplate) with
+//! other pods of its workload, and 6 KB if it is unique. The `kube-scheduler` binary in this workspace's examples has
+//! an RSS of 52 MiB with 5,000 nodes and 11,000 pods, right after binding 10,000 of them. Of that, 12 MiB is the
+//! executable, and about as much is the connections used for bindings, [`Config::max_bindings`] at a time.
 //!
-//! # Differences to upstream
-//! Decisions, scores and messages were compared with kube-scheduler v1.35 on random clusters (`sim sched-peer`). These differences
-//! are meant, or are left since they take states that only hands make:
-//! - A pod that names one resource claim twice is placed; upstream allocates devices twice, and its binding fails for ever.
-//! - Where two pods use one `ReadWriteOncePod` claim, upstream takes it for free as soon as one of them would be evicted.
-//! - A selector of devices that fails while victims are looked for is one reason among others; upstream gives up the preemption. Where a
-//!   node has too few devices left to meet a request, none of them is held against a selector, so that it cannot fail there.
-//! - Of victims that have not started those that were placed last are the first to go; upstream's order is then by chance.
-//! - Errors of a configuration begin with `invalid configuration` or `failed to decode document`, and those of arguments name their path in
-//!   the document where upstream names the plugin that could not be made. A negative weight is accepted.
+//! # Differences from upstream
+//! Decisions, scores and messages were compared with kube-scheduler v1.35 on random clusters (`sim sched-peer`). These
+//! differences are intentional, or remain because they only arise in hand-crafted states:
+//! - A pod that references the same ResourceClaim twice is scheduled; upstream allocates devices twice, and its binding
+//!   never succeeds.
+//! - If two pods use one `ReadWriteOncePod` PVC, upstream considers it free as soon as one of them would be preempted.
+//! - A device selector that fails during victim selection is one rejection reason among others; upstream aborts the
+//!   preemption. If a node has too few free devices for a request, the selector is not evaluated against any of them,
+//!   so it cannot fail there.
+//! - Among victims that have not started, the most recently scheduled are preempted first; upstream's order is random.
+//! - Configuration errors begin with `invalid configuration` or `failed to decode document`. Errors in plugin arguments
+//!   give their field path in the document, where upstream names the plugin that failed to initialize. A negative
+//!   weight is accepted.
 //!
 //! # Modules
-//! - [`framework`]: the extension points, the registry of plugins and profiles
-//! - [`plugins`]: the built-in plugins
-//! - [`snapshot`]: the cluster as a structure of arrays, forked in O(1)
-//! - [`mod@schedule`]: the decision
-//! - [`queue`]: the pods that wait
-//! - [`resources`]: quantities and requests as integers
+//! - [`framework`]: extension points, the plugin registry and profiles
+//! - [`plugins`]: the in-tree plugins
+//! - [`snapshot`]: cluster state as a structure of arrays, forked in O(1)
+//! - [`mod@schedule`]: the scheduling cycle
+//! - [`queue`]: the scheduling queue
+//! - [`resources`]: quantities and resource requests as integers
 //! - [`selector`]: node selectors, label selectors and tolerations
-//! - [`terms`]: what pods demand of the pods around them
-//! - `testing` (feature of that name): small objects for tests, and the workloads of upstream's scheduler_perf
+//! - [`terms`]: pod affinity terms and topology spread constraints
+//! - `testing` (feature `testing`): test fixtures, and the workloads of upstream's scheduler_perf
 
 mod complaint;
 mod config;
@@ -103,3 +106,7 @@ pub use pod::{HostPort, PodInfo};
 pub use schedule::{Decision, Outcome, Reuse, schedule};
 pub use shared::PodTemplate;
 pub use snapshot::{NodeId, Snapshot};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

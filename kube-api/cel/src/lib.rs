@@ -1,8 +1,7 @@
-//! The Common Expression Language (CEL) as Kubernetes v1.35 speaks it.
+//! The Common Expression Language (CEL) as used by Kubernetes v1.35.
 //!
-//! An [`Environment`] declares variables and compiles expressions; a [`Scope`] gives the variables values and
-//! evaluates them. It reads [`serde_json::Value`]s where they are, copies none, does no I/O and knows no
-//! object of Kubernetes.
+//! An [`Environment`] declares variables and compiles expressions; a [`Scope`] binds the variables and evaluates the
+//! expressions. The crate borrows [`serde_json::Value`]s without copying, does no I/O and uses no Kubernetes API types.
 //!
 //! ```
 //! use kube_api_cel::{Environment, MAX_COST, Scope, Type, Value};
@@ -16,31 +15,30 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # What there is
-//! The language, `cel.bind`, optional values, macros of one and of two variables, and the libraries that a
-//! v1.35 API server offers: strings, lists, sets, regular expressions, quantities, semantic versions,
-//! addresses, URLs, named formats, JSON patches and the authorizer. Structures (`Object{…}`, `JSONPatch{…}`)
-//! are there where an environment [says so](Environment::with_patches).
+//! # Supported features
+//! The core language, `cel.bind`, optional types, one- and two-variable comprehensions, and the libraries of a v1.35
+//! API server: strings, lists, sets, regex, quantity, semver, IP and CIDR, URL, format, JSON Patch and authorizer.
+//! Struct literals (`Object{…}`, `JSONPatch{…}`) are available if the environment
+//! [enables them](Environment::with_patches).
 //!
-//! - [`Environment::compile`] finds unknown fields and wrong types where the types of variables are known,
-//!   says at which place, and estimates the cost. [`Environment::parse`] only reads: a sum of a text and a
-//!   number is then found when it is evaluated.
-//! - Costs are counted as the work is done here: a step, ten bytes or an element cost one. Upstream's limits
-//!   are meant for its own, similar count; what is far from them is the same in both.
-//! - An expression that asks the authorizer ends with [`Failure::Unanswered`]; whoever evaluates finds the
-//!   answer and tries again. So rights can be looked up without a thread that waits.
-//! - Regular expressions are those of the `regex` crate, which are RE2's but for rare escapes.
+//! - [`Environment::compile`] type-checks: it reports unknown fields and type errors with their position, where the
+//!   variables' types are known, and estimates the cost. [`Environment::parse`] only parses, so adding a string to a
+//!   number then fails at evaluation.
+//! - Runtime cost follows the work done by this implementation: one unit per step, ten bytes or element. Upstream's
+//!   limits are meant for its own, similar cost model; an expression far from the limits behaves the same in both.
+//! - An expression that calls the authorizer stops with [`Failure::Unanswered`]; the caller obtains the decision and
+//!   evaluates again. Authorization checks therefore never block a thread.
+//! - Regular expressions use the `regex` crate, whose syntax is RE2's except for rare escapes.
 //!
 //! # Why not the `cel` crate
-//! Expressions come from users and are evaluated while others wait, so each needs a budget and bounded
-//! nesting. The `cel` crate (and `kube-cel`, which has Kubernetes' libraries on top of it) has neither a
-//! budget nor types, 200 nested parentheses overflow its stack, and it copies the data that an expression is
-//! about.
+//! Expressions are untrusted input and are evaluated while others wait, so each needs a cost budget and a nesting
+//! limit. The `cel` crate (and `kube-cel`, which adds Kubernetes' libraries to it) has neither a cost budget nor a type
+//! checker, overflows its stack on 200 nested parentheses, and copies the input data.
 //!
-//! # Map
-//! `lexer`, `parser` and `names` make an expression of a text; `check`, `signatures` and `cost` look at its
-//! types; `evaluate`, `operate`, `macros` and `functions` compute; `value`, `json` and `types` are what they
-//! compute with.
+//! # Modules
+//! `lexer`, `parser` and `names` turn source text into an AST; `check`, `signatures` and `cost` type-check it and
+//! estimate its cost; `evaluate`, `operate`, `macros` and `functions` evaluate it; `value`, `json` and `types` define
+//! values and types.
 
 mod ast;
 mod authorizer;
@@ -84,3 +82,7 @@ pub use value::{Foreign, Place, Value};
 
 /// What evaluating one expression may cost, as upstream.
 pub const MAX_COST: u64 = 1_000_000;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,7 +1,7 @@
-//! Outbound connections as Go's clients make them: through the proxy that `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` name, and to
-//! servers whose self-signed certificate is trusted.
+//! Outbound connections that behave like those of Go's clients: they honour `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`,
+//! and accept a self-signed server certificate that is explicitly trusted.
 //!
-//! It sends no requests and does not read the proxy variables itself: a binary hands them in.
+//! The crate sends no requests and does not read the proxy environment variables itself: the binary passes them in.
 //!
 //! ```
 //! use kube_api_dial::Proxies;
@@ -16,12 +16,12 @@
 //! # Ok::<_, std::io::Error>(())
 //! ```
 //!
-//! | type | what it is |
+//! | type | purpose |
 //! |---|---|
-//! | [`Proxies`] | which proxy, if any, leads to a host |
+//! | [`Proxies`] | selects the proxy for a host, if any |
 //! | [`Proxy`] | one proxy (`http`, `https`, `socks5`), and tunnels through it |
-//! | [`Stream`] | a connection, however it was made; also for hyper's pooling client |
-//! | [`Verifier`] | verifies servers' certificates for rustls |
+//! | [`Stream`] | a direct or proxied connection; also usable with hyper's pooling client |
+//! | [`Verifier`] | a server certificate verifier for rustls |
 
 mod no_proxy;
 mod proxies;
@@ -33,3 +33,7 @@ pub use proxies::Proxies;
 pub use proxy::Proxy;
 pub use stream::Stream;
 pub use verifier::Verifier;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,8 +1,7 @@
-//! Values that every part of Kubernetes reads the same way: quantities, selectors, taints, what a pod asks for,
-//! what a quota counts.
+//! Logic shared by all Kubernetes components: quantities, selectors, taints, pod resource requests and quota usage.
 //!
-//! Functions from values to values, without a clock, a client or a type of Kubernetes: objects are JSON. What
-//! an object looks like is not checked here; what makes no sense counts as absent.
+//! Pure functions over JSON objects, with no clock, client or Kubernetes API types. Objects are not validated here: a
+//! malformed field is treated as absent.
 //!
 //! ```
 //! use kube_api_values::quota;
@@ -14,15 +13,19 @@
 //! assert_eq!(usage["pods"].to_string(), "1");
 //! ```
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
-//! | [`quantity`] | `500m`, `1Gi`: parsing, comparison, the canonical form |
-//! | [`selector`], [`taint`] | whether a requirement is met, and a taint tolerated |
-//! | [`totals`] | what the containers of a pod have together |
-//! | [`quota`] | what an object takes from a `ResourceQuota`, and whether the quota is about it |
+//! | [`quantity`] | quantities such as `500m` and `1Gi`: parsing, comparison and canonical form |
+//! | [`selector`], [`taint`] | matching of selector requirements and tolerations |
+//! | [`totals`] | a pod's resources, totalled over its containers |
+//! | [`quota`] | an object's `ResourceQuota` usage, and whether the quota applies to it |
 
 pub mod quantity;
 pub mod quota;
 pub mod selector;
 pub mod taint;
 pub mod totals;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

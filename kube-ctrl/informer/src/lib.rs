@@ -1,10 +1,10 @@
-//! What every client of a Kubernetes cluster needs: one watch loop and a cache over it, events, and leader
+//! Building blocks for Kubernetes clients: a list-and-watch loop, an informer cache, event recording and leader
 //! election.
 //!
-//! A [`Source`] names the objects. [`Source::events`] lists them in pages, watches them, and does both again
-//! where a server closes, fails or has forgotten the version. [`Informer`] holds them in memory, with
-//! indexes, and [`Known`] as much of them as one wants to know. [`events`] tells people what happened, and [`leader`] sees to it that of several processes one works.
-//! Nothing else is written to the cluster.
+//! A [`Source`] selects the objects. [`Source::events`] lists them in pages, watches them, and resumes or relists when
+//! the server closes the watch, fails, or reports an expired resourceVersion. [`Informer`] caches the objects with
+//! indexes, and [`Known`] caches a value derived from each. [`events`] records Kubernetes Events and [`leader`]
+//! implements leader election; nothing else writes to the cluster.
 //!
 //! ```
 //! use futures::StreamExt;
@@ -35,35 +35,34 @@
 //! # }
 //! ```
 //!
-//! # What cannot be read
-//! A store may hold objects that their type does not allow. Each is named in a warning, once for each
-//! version, and comes as [`Event::Unreadable`]; all others go on. Whoever knows an earlier version keeps that
-//! one, since the object is not gone. An [`Informer`] does so; one that it has never been able to read is not
-//! among its objects, and [`Informer::unreadable`] has what can still be said of it.
+//! # Objects that fail to decode
+//! A store may hold objects that do not match their type. Each is logged as a warning, once per resourceVersion, and
+//! delivered as [`Event::Unreadable`]; other objects are unaffected. Consumers that have an earlier version keep it,
+//! since the object still exists. An [`Informer`] does so. An object that it has never decoded is not in its cache;
+//! [`Informer::unreadable`] returns what can still be read of it.
 //!
-//! # Rules
-//! - Every version of an object is decoded once, by the reader that the caller hands in. An [`Informer`] does not
-//!   decode what it knows from an earlier list or from the answer to a write, nor what is gone. It decodes several
-//!   pages of a list at once, where there are threads for that ([`Source::decoded_on`]).
-//! - After a failure the next attempt comes after 50 ms, doubled each time up to 30 s, and up to twice as
-//!   long as chance has it. Where a server has forgotten the version, the new list comes after a second at
-//!   least.
-//! - A kind that the server does not have is no failure: [`Event::Absent`], and it is asked for again at the
-//!   same pace. So is one of an alpha or beta version that the client may not read, since a server refuses before it
-//!   looks whether it has a kind.
-//! - A connection on which nothing comes for 300 s is given up.
-//! - Time is tokio's, chance a seed.
+//! # Behaviour
+//! - Each version of an object is decoded once, by the caller's decoder. An [`Informer`] skips decoding for versions it
+//!   has from an earlier list or a write response, and for deleted objects. It decodes several pages of a list in
+//!   parallel if threads are available ([`Source::decoded_on`]).
+//! - Retries use exponential backoff from 50 ms to 30 s, with jitter of up to 100 %. After an expired resourceVersion,
+//!   the relist waits at least one second.
+//! - A kind that the server does not serve is not an error: it yields [`Event::Absent`] and is retried with the same
+//!   backoff. So does an alpha or beta kind that the client is forbidden to read, because the server authorizes a
+//!   request before it checks that the kind exists.
+//! - A connection that is idle for 300 s is dropped.
+//! - Time comes from tokio's clock, and randomness from a seed.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
-//! | `source`, `wire` | what is asked and answered |
-//! | `follower`, `pace` | the loop |
-//! | `text` | which object a text is ([`Head`]), and what of it is worth decoding ([`Sieve`]) |
-//! | `event`, `legible`, `complaints` | what becomes known, and what could not be read |
+//! | `source`, `wire` | requests and responses |
+//! | `follower`, `pace` | the list-and-watch loop and its backoff |
+//! | `text` | an object's identity from raw JSON ([`Head`]), and a projection of the fields to decode ([`Sieve`]) |
+//! | `event`, `legible`, `complaints` | watch events, undecodable objects and warnings |
 //! | `informer`, `key` | the cache |
-//! | `known` | something done anew whenever anything of all objects changes |
-//! | [`events`] | what people are told |
-//! | [`leader`] | leader election by Lease |
+//! | `known` | a watched map of derived values, for recomputing on any change |
+//! | [`events`] | event recording |
+//! | [`leader`] | Lease-based leader election |
 
 pub mod events;
 pub mod leader;
@@ -92,3 +91,7 @@ pub use legible::Unreadable;
 pub use source::{Source, seed_for};
 pub use text::{Head, Sieve};
 pub use wire::Text;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,9 +1,9 @@
-//! Answers the API group `metrics.k8s.io`, for `kubectl top` and HorizontalPodAutoscalers.
+//! Serves the resource metrics API, `metrics.k8s.io`, for `kubectl top` and HorizontalPodAutoscalers (HPAs).
 //!
-//! [`MetricsServer`] is a [`tower::Service`] over HTTP requests, for an API server that passes those of the group
-//! on. [`MetricsServer::run`] asks the agents of all nodes, through the API server's `nodes/proxy`, what their
-//! pods use. It does what upstream's metrics-server does, and works with any cluster and any agent that serves
-//! `/metrics/resource`. It keeps no history, and no metrics but CPU and memory.
+//! [`MetricsServer`] is an HTTP [`tower::Service`] to which an API server forwards that group's requests.
+//! [`MetricsServer::run`] scrapes every kubelet through the API server's `nodes/proxy` subresource. It does the job of
+//! upstream's metrics-server, and works with any cluster and any kubelet that serves `/metrics/resource`. It keeps no
+//! history, and collects only CPU and memory.
 //!
 //! ```
 //! use http::Request;
@@ -35,24 +35,24 @@
 //! # use http_body_util::BodyExt;
 //! ```
 //!
-//! # Rules
-//! - Rights are the caller's affair: whoever reaches the service gets an answer. The client needs to `get` and
+//! # Behaviour
+//! - Authorization is left to the caller: the service answers every request. The client needs permission to `get` and
 //!   `list` nodes and pods, and to `get` `nodes/proxy`.
-//! - CPU is the mean between two looks, which are [`Config::resolution`] apart; a pod that has run for 10 s when
-//!   it is first seen is measured since its start. Memory is that of the last look.
-//! - What is not completely known is left out: nodes that did not answer last time, pods that do not run, and
-//!   pods with a container that has been measured only once. The server never guesses.
-//! - A node is believed about its own pods only.
-//! - Selectors are the API server's to understand: pods and nodes are asked for with those of the request.
-//! - Nodes are asked in parallel, [`Config::parallel`] at most; answers are bounded in bytes.
+//! - CPU usage is the average between two scrapes, [`Config::resolution`] apart; for a pod that has run for 10 s when
+//!   first scraped, it is the average since its start. Memory usage is from the latest scrape.
+//! - Incomplete metrics are omitted, never estimated: nodes whose last scrape failed, pods that are not running, and
+//!   pods with a container that has only one sample.
+//! - A kubelet is trusted only for the pods on its own node.
+//! - The API server evaluates selectors: pods and nodes are listed with the selectors of the request.
+//! - At most [`Config::parallel`] nodes are scraped concurrently, and response size is limited.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
-//! | `text` | from an agent's text to measurements |
-//! | `held` | the last two of each, and what was used in between |
-//! | `route`, `accept`, `objects`, `discovery`, `openapi` | from a request to JSON |
-//! | `source` | the API server's client |
-//! | `server`, `collect` | the service, and the loop that fills it |
+//! | `text` | parses a kubelet's response into samples |
+//! | `held` | the last two samples of each series, and the usage between them |
+//! | `route`, `accept`, `objects`, `discovery`, `openapi` | request handling and JSON responses |
+//! | `source` | the API client |
+//! | `server`, `collect` | the service and the scrape loop |
 
 mod accept;
 mod collect;
@@ -70,3 +70,7 @@ mod text;
 
 pub use config::Config;
 pub use server::{Body, MetricsServer};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;
