@@ -4,17 +4,18 @@ use std::fmt::{self, Display};
 
 use jiff::SignedDuration;
 
-/// What is wrong with one field.
+/// A validation error for one field.
+#[doc(alias = "FieldError")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Complaint {
-    /// Where the field is, such as `scoringStrategy.resources[0].weight`; empty for the whole document.
+    /// The field path, such as `scoringStrategy.resources[0].weight`; empty for the whole document.
     pub field: String,
     /// What is wrong with it, such as `Invalid value: 101: not in valid range [0, 100]`.
     pub reason: String,
 }
 
 impl Complaint {
-    /// A complaint about a document as a whole.
+    /// A validation error for the whole document.
     #[must_use]
     pub fn general(reason: impl Into<String>) -> Self {
         Self { field: String::new(), reason: reason.into() }

@@ -6,7 +6,7 @@ use crate::complaint::{Complaint, join};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The configuration contradicts itself; fix it and start again.
+    /// The configuration is invalid; fix it and restart.
     #[error("invalid configuration: {0}")]
     Config(String),
     /// A profile or configuration names a plugin that the registry does not have.
@@ -17,7 +17,7 @@ pub enum Error {
     PluginArgs {
         /// The plugin's name.
         plugin: String,
-        /// What is wrong with the arguments; fields are named from there.
+        /// The validation errors, with field paths relative to the arguments.
         complaints: Vec<Complaint>,
     },
     /// A document is not well-formed: a configuration, or an object that an extender or a benchmark is to read.
@@ -26,13 +26,13 @@ pub enum Error {
     /// A quantity such as `100m` or `1Gi` is malformed; the object that holds it is at fault.
     #[error("invalid quantity {0:?}")]
     Quantity(String),
-    /// The object exists no more; drop the work.
+    /// The object no longer exists; drop the work.
     #[error("{0} no longer exists")]
     Gone(String),
-    /// Somebody else changed the object first; look again and retry.
+    /// The object was modified concurrently; read it again and retry.
     #[error("conflict on {0}")]
     Conflict(String),
-    /// A permit plugin refused the pod after its node was chosen; retry later.
+    /// A Permit plugin rejected the pod after its node was chosen; retry later.
     #[error("plugin {plugin} rejected the pod: {reason}")]
     Refused {
         /// The plugin's name.
@@ -40,24 +40,24 @@ pub enum Error {
         /// Its reason.
         reason: String,
     },
-    /// The pod's volumes are not ready, and will not be soon; the pod is scheduled again later.
+    /// The pod's volumes are not ready, and will not be soon; the pod is requeued.
     #[error("binding volumes: {0}")]
     Volumes(String),
-    /// A claim for devices is not as it was when the node was chosen; the pod is scheduled again later.
+    /// A ResourceClaim changed after the node was chosen; the pod is requeued.
     #[error("{0}")]
     Claims(String),
-    /// A plugin panicked while its pod was bound; the pod is retried, the plugin has to be mended.
+    /// A plugin panicked in the binding cycle; the pod is retried, and the plugin needs fixing.
     #[error("a plugin panicked: {0}")]
     Panicked(String),
-    /// An extender did not answer as hoped; retry later.
+    /// An extender call failed; retry later.
     #[error("extender {url}: {reason}")]
     Extender {
-        /// Where it is.
+        /// The extender's URL.
         url: String,
-        /// What it said, or why it said nothing.
+        /// The extender's error, or why it did not respond.
         reason: String,
     },
-    /// The API server did not answer as hoped; retry later.
+    /// An API request failed; retry later.
     #[error("API request failed")]
     Api(#[source] Box<kube::Error>),
 }

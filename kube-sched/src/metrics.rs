@@ -41,15 +41,15 @@ fn labels<const N: usize>(labels: [(&'static str, &'static str); N]) -> Labels<N
     labels.map(|(name, value)| (name, Word::Static(value)))
 }
 
-/// The driver's metrics. Clones count together; [`register`](Metrics::register) makes them visible.
+/// The scheduler's Prometheus metrics. Clones share their values; [`register`](Metrics::register) exposes them.
 ///
-/// These are all of upstream's that come from scheduling. Missing are the stable `kube_pod_resource_request` and `…_limit`, which tell about
-/// pods, not about the scheduler.
+/// All of upstream's scheduling metrics are present. The stable `kube_pod_resource_request` and `…_limit` are not: they
+/// describe pods, not the scheduler.
 ///
-/// A decision knows no clock: the driver [observes](crate::framework::Observer) it. As upstream has it, plugins inside
-/// decisions are timed for every tenth pod. The time to compile a filter counts as PreFilter, that to compile a score as PreScore. Nodes whose
-/// verdict is known from the pod before are not timed, nor are the filters that preemption tries out; neither counts as an evaluation.
-/// Queueing hints are timed one in ten.
+/// A scheduling cycle has no clock, so the driver [observes](crate::framework::Observer) it. As upstream, plugins in
+/// the cycle are timed for every tenth pod. Compiling a filter counts as PreFilter, and compiling a score as PreScore.
+/// Nodes with a verdict cached from the previous pod are not timed, nor are the filters in preemption's dry runs;
+/// neither counts as an evaluation. One in ten queueing hints is timed.
 #[derive(Debug, Clone, Default)]
 pub struct Metrics(Arc<Families>);
 

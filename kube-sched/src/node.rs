@@ -19,7 +19,7 @@ pub struct NodeInfo {
     pub labels: BTreeMap<String, String>,
     /// Its taints, in the object's order.
     pub taints: Vec<Taint>,
-    /// What pods may use of it.
+    /// Its allocatable resources.
     pub allocatable: Resources,
     /// Whether it is cordoned.
     pub unschedulable: bool,

@@ -1,6 +1,7 @@
 //! How far a pod has come.
 
-/// How far a pod has come.
+/// A pod's `status.phase`.
+#[doc(alias = "PodPhase")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Phase {
     /// Not all of its containers have started.
@@ -8,18 +9,18 @@ pub enum Phase {
     Pending,
     /// A container runs.
     Running,
-    /// All containers have ended well.
+    /// All containers have terminated successfully.
     Succeeded,
-    /// All containers have ended, and not all of them well.
+    /// All containers have terminated, at least one in failure.
     Failed,
-    /// Its node does not say.
+    /// The node does not report the pod's state.
     Unknown,
 }
 
 impl Phase {
     const ALL: [Self; 5] = [Self::Pending, Self::Running, Self::Succeeded, Self::Failed, Self::Unknown];
 
-    /// What the API calls it.
+    /// The phase's name in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -16,36 +16,38 @@ use crate::terms::PodTerms;
 
 /// A pod in parsed form: what decisions read, computed once when the object arrives.
 ///
-/// It holds what is its own. The rest, which is most of it, is its [template](PodTemplate) and shared with the pods that are
-/// alike, if the [`Scheduler`](crate::Scheduler) or [`Snapshot::from_objects`](crate::Snapshot::from_objects) has read them.
+/// It holds only the per-pod fields. The rest, which is most of it, is its [template](PodTemplate), shared with
+/// equivalent pods if they were parsed by the [`Scheduler`](crate::Scheduler) or
+/// [`Snapshot::from_objects`](crate::Snapshot::from_objects).
 #[derive(Clone)]
 pub struct PodInfo {
     /// `namespace/name`.
     pub key: Arc<str>,
     /// The object's UID; tells a pod from its successor of the same name.
     pub uid: Arc<str>,
-    /// The version of the object.
+    /// Its `resourceVersion`.
     pub version: Option<Arc<str>>,
-    /// Counts the changes of its specification.
+    /// Its `metadata.generation`.
     pub generation: Option<i64>,
     /// The node it is bound to, if any.
     pub node_name: Option<Arc<str>>,
     /// Its priority; higher goes first and may preempt lower.
     pub priority: i32,
-    /// How far it has come.
+    /// Its `status.phase`.
     pub phase: Phase,
     /// When it was created.
     pub created: Timestamp,
-    /// When its node took it in, if it did.
+    /// Its `status.startTime`, once the kubelet has accepted it.
     pub started: Option<Timestamp>,
-    /// When it is to be gone, if deletion has begun.
+    /// Its `deletionTimestamp`, if it is terminating.
     pub deleted: Option<Timestamp>,
-    /// What it asks for, as filters count it; `pods` is always one.
+    /// Its effective requests, as used by filters; `pods` is always one.
     pub requests: Resources,
-    /// What scoring assumes it uses: as `requests`, with defaults for containers that name no CPU or memory.
+    /// Its requests as used for scoring, with defaults for containers that request no CPU or memory.
     pub nonzero: Amounts,
-    /// The rest of its status, as far as scheduling is concerned: the nominated node, the claims made for it, and the conditions
-    /// that it has found no place (`PodScheduled`) and that it makes room (`DisruptionTarget`). Most pods have none of these.
+    /// The rest of its status that matters to scheduling: the nominated node, its generated ResourceClaims, and the
+    /// conditions that mark it unschedulable (`PodScheduled`) or preempted (`DisruptionTarget`). Most pods have none of
+    /// these.
     pub status: Option<Arc<PodStatus>>,
     /// Its annotations.
     pub annotations: Option<Arc<BTreeMap<String, String>>>,
@@ -53,7 +55,7 @@ pub struct PodInfo {
     pub template: Arc<PodTemplate>,
 }
 
-/// A port on the node's own addresses.
+/// A container's `hostPort`, with its protocol and host IP.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPort {
     /// `TCP`, `UDP` or `SCTP`.
@@ -65,7 +67,7 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// Whether both cannot be open on one node.
+    /// Whether the two host ports conflict on one node.
     #[must_use]
     pub fn conflicts(&self, other: &Self) -> bool {
         const ANY: &str = "0.0.0.0";
@@ -135,8 +137,8 @@ impl PodInfo {
         })
     }
 
-    /// The object again, for others: without the managed fields and the volume of API credentials, and with no more of its status
-    /// than is known here.
+    /// Rebuilds the Pod object, without `managedFields` and the ServiceAccount token volume, and with only the status
+    /// fields kept here.
     #[must_use]
     pub fn to_object(&self) -> Pod {
         let mut metadata = self.template.metadata.clone();
@@ -170,7 +172,7 @@ impl PodInfo {
         self.key.split_once('/').map_or("", |(_, name)| name)
     }
 
-    /// The pod's specification, if it has one.
+    /// The pod's spec, if it has one.
     #[must_use]
     pub fn spec(&self) -> Option<&PodSpec> {
         self.template.spec.as_ref()
@@ -182,7 +184,7 @@ impl PodInfo {
         self.template.metadata.labels.as_ref()
     }
 
-    /// What the pod demands of the pods around it, if anything.
+    /// The pod's affinity terms and topology spread constraints, if any.
     #[must_use]
     pub fn terms(&self) -> Option<&PodTerms> {
         self.template.terms.as_ref()
@@ -194,13 +196,13 @@ impl PodInfo {
         self.spec().and_then(|s| s.tolerations.as_deref()).unwrap_or_default()
     }
 
-    /// The scheduler that is to place it.
+    /// The pod's `schedulerName`.
     #[must_use]
     pub fn scheduler_name(&self) -> &str {
         self.spec().and_then(|s| s.scheduler_name.as_deref()).unwrap_or("default-scheduler")
     }
 
-    /// The node that preemption made room on, if any.
+    /// The node nominated by preemption (`status.nominatedNodeName`), if any.
     #[must_use]
     pub fn nominated_node(&self) -> Option<&str> {
         self.status.as_ref()?.nominated_node_name.as_deref().filter(|name| !name.is_empty())
@@ -212,7 +214,7 @@ impl PodInfo {
         self.deleted.is_some()
     }
 
-    /// Whether it has run to its end and holds no resources any more.
+    /// Whether the pod is in a terminal phase and no longer holds resources.
     #[must_use]
     pub fn is_finished(&self) -> bool {
         matches!(self.phase, Phase::Succeeded | Phase::Failed)
@@ -233,13 +235,13 @@ impl PodInfo {
             && (Arc::ptr_eq(&self.template, &other.template) || self.template == other.template)
     }
 
-    /// The same pod, bound to `node`.
+    /// A copy of the pod, bound to `node`.
     #[must_use]
     pub fn bound_to(&self, node: &Arc<str>) -> Self {
         Self { node_name: Some(Arc::clone(node)), ..self.clone() }
     }
 
-    /// The same pod, with a node on which preemption makes room for it.
+    /// A copy of the pod, with its nominated node set.
     #[must_use]
     pub fn nominated_to(&self, node: &str) -> Self {
         let mut status = self.status.as_deref().cloned().unwrap_or_default();

@@ -27,23 +27,23 @@ use crate::{Clock, Error};
 pub struct Config {
     /// One profile for each `schedulerName` to serve. Default: the `default-scheduler`.
     pub profiles: Vec<Profile>,
-    /// Times and bounds of the queue.
+    /// Backoff durations and limits of the scheduling queue.
     pub queue: QueueConfig,
-    /// Bindings under way at a time; scheduling pauses when there are as many. Default 256.
+    /// Maximum concurrent bindings; scheduling pauses at the limit. Default 256.
     pub max_bindings: usize,
-    /// Events waiting to be sent; further ones are dropped, while status updates are never. Default 4,096.
+    /// Maximum Events waiting to be sent; further Events are dropped, but status updates never are. Default 4,096.
     pub max_reports: usize,
-    /// Seeds the choice between equally good nodes. Default 0.
+    /// Seeds the tie-break between nodes with equal scores. Default 0.
     pub seed: u64,
     /// Name of this process in the events it records. Default `kube-sched`.
     pub reporting_instance: String,
     /// The wall clock for conditions and events. Default: the machine's time.
     pub clock: Clock,
-    /// What is counted; register it to see it. Default: counters of its own.
+    /// The scheduler's metrics; register them to expose them. Default: a new set.
     pub metrics: Metrics,
-    /// Who else has a say, in this order. Default: nobody.
+    /// Scheduler extenders, called in this order. Default: none.
     pub extenders: Vec<Extender>,
-    /// The pods that permit plugins hold back; share it with plugins that let them go. Default: an empty list.
+    /// The pods waiting at Permit; share it with the plugins that allow them. Default: empty.
     pub waiting_pods: WaitingPods,
 }
 
@@ -65,7 +65,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Whether the parts fit together.
+    /// Validates the configuration.
     ///
     /// # Errors
     /// [`Error::Config`] when there is no profile, two have the same name, one is incomplete or a bound is zero.

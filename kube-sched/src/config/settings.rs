@@ -15,17 +15,18 @@ use crate::framework::{Profile, Registry};
 use crate::queue::QueueConfig;
 use crate::{Config, Error, ExtenderConfig};
 
-/// What a `KubeSchedulerConfiguration` of `kubescheduler.config.k8s.io/v1` says about a scheduler and the process
-/// around it.
+/// A parsed `KubeSchedulerConfiguration` (`kubescheduler.config.k8s.io/v1`): settings for the scheduler and its
+/// process.
+#[doc(alias = "KubeSchedulerConfiguration")]
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
     /// For [`Scheduler::new`](crate::Scheduler::new).
     pub scheduler: Config,
     /// The extenders, to be [connected](crate::Extender::connect) and added to the scheduler's.
     pub extenders: Vec<ExtenderConfig>,
-    /// How the process becomes the one that works.
+    /// Leader election settings.
     pub leader_election: LeaderElection,
-    /// How the process reaches the API server.
+    /// API server connection settings.
     pub client_connection: ClientConnection,
     /// What all this was read from.
     document: Document,
@@ -34,13 +35,13 @@ pub struct Settings {
 /// Leader election by Lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderElection {
-    /// Whether to work only while holding the lease. Default true.
+    /// Whether to schedule only while holding the Lease. Default true.
     pub leader_elect: bool,
-    /// How long others wait after the last renewal they saw. Default 15 s.
+    /// How long other candidates wait after the last renewal they observed. Default 15 s.
     pub lease_duration: Duration,
     /// How long the leader tries to renew before it gives up. Default 10 s.
     pub renew_deadline: Duration,
-    /// The pause between tries. Default 2 s.
+    /// The interval between attempts. Default 2 s.
     pub retry_period: Duration,
     /// The lease's namespace. Default `kube-system`.
     pub resource_namespace: String,
@@ -61,13 +62,13 @@ impl Default for LeaderElection {
     }
 }
 
-/// The way to the API server.
+/// Settings for the connection to the API server.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClientConnection {
-    /// The kubeconfig; `None` means that the document names none.
+    /// The kubeconfig path; `None` if the document specifies none.
     pub kubeconfig: Option<PathBuf>,
-    /// Requests per second that upstream's client allows itself. Default 50. Ours has no such limit: the server's priority and fairness
-    /// serve the purpose better.
+    /// Upstream's client-side rate limit, in requests per second. Default 50. This client has no such limit: the
+    /// server's API Priority and Fairness serves the purpose better.
     pub qps: f32,
     /// Requests that upstream's client may send at once above that rate. Default 100.
     pub burst: i32,
@@ -82,13 +83,14 @@ impl Default for ClientConnection {
 impl Settings {
     /// Reads a document in YAML or JSON. Plugins are looked up in `registry`.
     ///
-    /// Everything in the document is checked, also what has no effect here: `parallelism` (a decision runs on one thread),
-    /// rate limits, content types and profiling. `preScore` lists are read and ignored: scoring plugins prepare
-    /// themselves. Resources that an extender wants to be ignored are ignored by `NodeResourcesFit` of every profile.
+    /// The whole document is validated, including fields that have no effect here: `parallelism` (a scheduling cycle
+    /// runs on one thread), rate limits, content types and profiling. `preScore` lists are parsed and ignored: Score
+    /// plugins prepare themselves. Resources that an extender marks as ignored are ignored by `NodeResourcesFit` in
+    /// every profile.
     ///
     /// # Errors
-    /// [`Error::Decode`] when the text is no such document, [`Error::Config`] with everything that is wrong in upstream's
-    /// words, [`Error::PluginArgs`] when a plugin refuses its arguments.
+    /// [`Error::Decode`] when the text is not such a document, [`Error::Config`] with all validation errors in
+    /// upstream's wording, [`Error::PluginArgs`] when a plugin rejects its arguments.
     ///
     /// ```
     /// use kube_sched::{Settings, framework::Registry};
@@ -121,11 +123,11 @@ impl Settings {
         })
     }
 
-    /// The document with everything written out that it leaves to defaults, in YAML, and with the leader election and client
-    /// connection as they are now: a process may have changed them by flags.
+    /// Serializes the configuration as YAML with all defaults filled in. Leader election and client connection have
+    /// their current values, which flags may have overridden.
     ///
     /// # Errors
-    /// [`Error::Decode`] when a value cannot be written, which no document leads to.
+    /// [`Error::Decode`] when serialization fails, which no input document causes.
     ///
     /// ```
     /// let yaml = kube_sched::Settings::default().to_yaml()?;
@@ -138,10 +140,10 @@ impl Settings {
         serde_saphyr::to_string(&value).map_err(|error| Error::Decode(Box::new(error)))
     }
 
-    /// The same under the names that upstream shows at `/configz`, in JSON.
+    /// Serializes the defaulted configuration as JSON, with the field names that upstream serves at `/configz`.
     ///
     /// # Errors
-    /// [`Error::Decode`] when a value cannot be written, which no document leads to.
+    /// [`Error::Decode`] when serialization fails, which no input document causes.
     ///
     /// ```
     /// let shown = kube_sched::Settings::default().to_configz()?;
@@ -171,10 +173,10 @@ fn accept(complaints: Complaints) -> Result<(), Error> {
 }
 
 impl LeaderElection {
-    /// Whether a lease can be held like this.
+    /// Validates the leader election settings.
     ///
     /// # Errors
-    /// [`Error::Config`] with everything that is wrong.
+    /// [`Error::Config`] with all validation errors.
     pub fn validate(&self) -> Result<(), Error> {
         let mut complaints = Complaints::default();
         check::leader_election(&self.into(), &mut complaints);

@@ -33,13 +33,14 @@ pub(super) const UNSCHEDULABLE: &str = "Unschedulable";
 /// How long bindings and reports may take to finish after the end.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// A scheduler for a cluster: watches its nodes and pods and binds those that wait.
+/// A cluster's scheduler: watches nodes and pods, and binds pending pods.
 ///
-/// It also lists and watches what has a say in where pods go: storage, devices, namespaces, disruption budgets, services and
-/// the workloads that own pods. Kinds that the server does not have count as empty, kinds that it withholds are waited for. An object that
-/// cannot be read is named in a warning and counts as it was before; one that never could be read counts as not there.
+/// It also lists and watches the other inputs to scheduling: storage and DRA objects, namespaces, PodDisruptionBudgets
+/// (PDBs), Services and the workloads that own pods. Kinds that the server does not serve count as empty; it waits for
+/// kinds that the server withholds. An object that fails to decode is logged as a warning and keeps its previous state;
+/// one that has never been decoded counts as absent.
 ///
-/// Only one may be active for a `schedulerName`; electing it is the caller's concern.
+/// Only one may be active per `schedulerName`; leader election is left to the caller.
 #[derive(Debug)]
 pub struct Scheduler {
     client: ClientHandle,
@@ -58,7 +59,7 @@ struct Bound {
 }
 
 impl Scheduler {
-    /// A scheduler that speaks to the cluster through `client`.
+    /// Creates a scheduler that accesses the cluster through `client`.
     ///
     /// # Errors
     /// [`Error::Config`] when the configuration is not valid.
@@ -67,14 +68,14 @@ impl Scheduler {
         Ok(Self { client: ClientHandle(client), config, ready: watch::Sender::new(false) })
     }
 
-    /// Turns true when everything watched is known and scheduling begins.
+    /// Becomes true once all caches have synced and scheduling begins.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
 
-    /// Schedules until `shutdown` fires, then lets bindings under way finish. Failing requests are retried without end,
-    /// so a missing API server is waited for.
+    /// Schedules until `shutdown` fires, then lets in-flight bindings finish. Failed requests are retried indefinitely,
+    /// so it waits for an unavailable API server.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
         // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
         Box::pin(self.schedule(shutdown))

@@ -13,21 +13,21 @@ use crate::pod::PodInfo;
 /// No plugin may hold a pod back for longer, as upstream.
 const MAX_WAIT: Duration = Duration::from_secs(15 * 60);
 
-/// The pods held back by [`Permit`](crate::framework::Permit) plugins. Clones share them: a plugin that holds pods
-/// back keeps one and lets them go from there, typically when the last member of a gang has its node.
+/// The pods waiting on [`Permit`](crate::framework::Permit) plugins. Clones share state: a plugin that makes pods wait
+/// keeps a clone and allows them through it, typically once the last member of a gang has a node.
 #[derive(Debug, Clone, Default)]
 pub struct WaitingPods {
     pods: Arc<Mutex<HashMap<Arc<str>, Entry>>>,
 }
 
-/// A pod that waits.
+/// A pod waiting at the Permit extension point.
 #[derive(Debug, Clone)]
 pub struct WaitingPod {
     /// The pod.
     pub pod: Arc<PodInfo>,
     /// The node chosen for it.
     pub node: Arc<str>,
-    /// The plugins whose word it waits for.
+    /// The plugins that have yet to allow it.
     pub pending: Vec<&'static str>,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Waiter {
 }
 
 impl WaitingPods {
-    /// The pods that wait, in the order of their keys.
+    /// The waiting pods, sorted by key.
     #[must_use]
     pub fn list(&self) -> Vec<WaitingPod> {
         let pods = self.pods.lock();
@@ -76,7 +76,8 @@ impl WaitingPods {
         self.pods.lock().len()
     }
 
-    /// `plugin` lets the pod with this key go; it is bound once no other plugin holds it. Returns whether it waited for that.
+    /// Allows the pod with this key on behalf of `plugin`; it is bound once no other plugin is pending. Returns whether
+    /// the pod was waiting for `plugin`.
     pub fn allow(&self, key: &str, plugin: &str) -> bool {
         let mut pods = self.pods.lock();
         let Some(entry) = pods.get_mut(key) else { return false };
@@ -92,7 +93,8 @@ impl WaitingPods {
         waited
     }
 
-    /// `plugin` refuses the pod with this key: it leaves its node and is scheduled again later. Returns whether it waited.
+    /// Rejects the pod with this key on behalf of `plugin`: it releases its node and is requeued. Returns whether the
+    /// pod was waiting.
     pub fn reject(&self, key: &str, plugin: &'static str, reason: impl Into<String>) -> bool {
         let Some(entry) = self.pods.lock().remove(key) else { return false };
         _ = entry.verdict.send(Err(Rejection { plugin, reason: reason.into() }));

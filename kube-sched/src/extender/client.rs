@@ -20,7 +20,8 @@ use crate::framework::Binding;
 /// The best score of an extender, as opposed to that of a plugin.
 const MAX_PRIORITY: i64 = 10;
 
-/// An extender and the way to it.
+/// An HTTP client for a scheduler extender.
+#[doc(alias = "HTTPExtender")]
 #[derive(Clone)]
 pub struct Extender {
     config: ExtenderConfig,
@@ -34,16 +35,16 @@ impl std::fmt::Debug for Extender {
 }
 
 impl Extender {
-    /// The extender behind a client whose requests go to its URL.
+    /// Creates an extender from a client whose requests go to its URL.
     #[must_use]
     pub fn new(config: ExtenderConfig, client: Client) -> Self {
         Self { config, client }
     }
 
-    /// Prepares a client for the extender's URL; it need not answer yet. HTTPS works in programs that turn on a TLS feature of `kube`.
+    /// Builds a client for the extender's URL, which need not be reachable yet. HTTPS requires a TLS feature of `kube`.
     ///
     /// # Errors
-    /// [`Error::Config`] when the URL or a certificate makes no sense.
+    /// [`Error::Config`] when the URL or a certificate is invalid.
     pub async fn connect(config: ExtenderConfig) -> Result<Self, Error> {
         let wrong =
             |error: &dyn std::fmt::Display| Error::Config(format!("extender {}: {error}", config.url_prefix));
@@ -58,7 +59,7 @@ impl Extender {
         Ok(Self { config, client })
     }
 
-    /// How it was set up.
+    /// The extender's configuration.
     #[must_use]
     pub fn config(&self) -> &ExtenderConfig {
         &self.config

@@ -11,48 +11,48 @@ use crate::pod::PodInfo;
 /// An extender, as `extenders[]` of a `KubeSchedulerConfiguration` describes one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExtenderConfig {
-    /// Where it is; the verbs are appended after a slash.
+    /// The base URL; verbs are appended after a slash.
     pub url_prefix: String,
-    /// The verb that removes nodes; empty if it removes none.
+    /// The verb for the filter call; empty if the extender does not filter.
     pub filter_verb: String,
-    /// The verb that scores nodes; empty if it scores none.
+    /// The verb for the prioritize call; empty if the extender does not score.
     pub prioritize_verb: String,
-    /// The verb that judges preemptions; empty if it accepts all.
+    /// The verb for the preempt call; empty if the extender accepts all preemptions.
     pub preempt_verb: String,
     /// The verb that binds pods; empty if the scheduler binds them.
     pub bind_verb: String,
     /// The weight of its scores, which are from 0 to 10; unit: factor. Default 1.
     pub weight: i64,
-    /// How long an answer may take. Default 5 s.
+    /// The timeout of each call. Default 5 s.
     pub http_timeout: Duration,
-    /// Whether it knows the nodes and needs no more than their names. Default false.
+    /// Whether the extender caches nodes and needs only their names. Default false.
     pub node_cache_capable: bool,
-    /// Only pods that ask for one of these resources are of interest to it; all pods if there are none. Default: none.
+    /// The extender is called only for pods that request one of these resources; for all pods if empty. Default: empty.
     pub managed_resources: BTreeSet<String>,
     /// Whether pods are scheduled without it when it fails. Default false.
     pub ignorable: bool,
-    /// How it is trusted over TLS, and how it trusts us; `None` trusts whoever answers. Default: none.
+    /// TLS settings; `None` skips verification of the server's certificate. Default: `None`.
     pub tls: Option<ExtenderTls>,
 }
 
-/// TLS towards an extender; data counts before files.
+/// TLS settings for an extender; inline data takes precedence over files.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ExtenderTls {
     /// Whether to accept any certificate. Default false.
     pub insecure: bool,
     /// The name that its certificate must have, if not the one in the URL.
     pub server_name: Option<String>,
-    /// The certificate that we show, PEM.
+    /// The client certificate file, PEM.
     pub cert_file: Option<PathBuf>,
-    /// Its key, PEM.
+    /// The client key file, PEM.
     pub key_file: Option<PathBuf>,
-    /// Whose certificates are trusted, PEM.
+    /// The CA bundle file, PEM.
     pub ca_file: Option<PathBuf>,
-    /// As `cert_file`, in base64.
+    /// The client certificate, base64-encoded PEM.
     pub cert_data: Option<String>,
-    /// As `key_file`, in base64.
+    /// The client key, base64-encoded PEM.
     pub key_data: Option<String>,
-    /// As `ca_file`, in base64.
+    /// The CA bundle, base64-encoded PEM.
     pub ca_data: Option<String>,
 }
 
@@ -75,7 +75,7 @@ impl Default for ExtenderConfig {
 }
 
 impl ExtenderConfig {
-    /// Whether the extender has a say in where the pod goes.
+    /// Whether the extender is called for this pod.
     #[must_use]
     pub fn is_interested_in(&self, pod: &PodInfo) -> bool {
         if self.managed_resources.is_empty() {

@@ -11,21 +11,22 @@ use crate::Error;
 use crate::pod::PodInfo;
 use crate::snapshot::{DevicePlan, Snapshot, VolumePlan};
 
-/// A decision on its way to the API server.
+/// A pod and its chosen node, to be bound through the API server.
 #[derive(Clone, Debug)]
 pub struct Binding<'a> {
     /// The pod.
     pub pod: &'a PodInfo,
     /// The name of the chosen node.
     pub node: &'a str,
-    /// What has to happen to the pod's claims before it is bound; absent while plugins reserve.
+    /// The PVCs to bind or provision before the pod is bound; `None` during Reserve.
     pub volumes: Option<&'a VolumePlan>,
-    /// What has to happen to its claims for devices; absent while plugins reserve.
+    /// The ResourceClaims to allocate and reserve before the pod is bound; `None` during Reserve.
     pub devices: Option<&'a DevicePlan>,
 }
 
-/// Bookkeeping for a chosen node, inside the scheduling cycle. What concerns later decisions belongs into the snapshot, so
-/// that these stay functions of it.
+/// The Reserve extension point: bookkeeping for the chosen node, inside the scheduling cycle. State that affects later
+/// decisions belongs in the snapshot, so that they remain pure functions of it.
+#[doc(alias = "ReservePlugin")]
 pub trait Reserve {
     /// Notes that the pod will run on the node.
     ///
@@ -33,53 +34,57 @@ pub trait Reserve {
     /// A [`Status`] when that turns out to be impossible; every plugin's `unreserve` is called then.
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status>;
 
-    /// Takes the note back. Idempotent; also called for plugins whose `reserve` was never called.
+    /// Undoes the reservation. Idempotent; also called for plugins whose `reserve` was never called.
     fn unreserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>);
 }
 
-/// A [`Permit`] plugin's yes.
+/// A [`Permit`] plugin's verdict for a pod that it does not reject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PermitDecision {
-    /// Go ahead.
+    /// Allow the pod.
     Allow,
-    /// Go ahead, together with those pods, by their keys, that wait for this plugin's word.
+    /// Allow the pod, and the pods with these keys that are waiting on this plugin.
     AllowTogether(Vec<Arc<str>>),
-    /// Hold the pod back on its node until the plugin lets it go through
-    /// [`WaitingPods`](crate::WaitingPods::allow); after so long, or 15 minutes, it is refused.
+    /// Keep the pod waiting on its node until the plugin allows it through [`WaitingPods`](crate::WaitingPods::allow);
+    /// it is rejected after this timeout, at most 15 minutes.
     Wait(Duration),
 }
 
-/// The last word before binding; also holds pods back until others are ready (gangs).
+/// The Permit extension point: allows, rejects or delays binding, as for gang scheduling.
+#[doc(alias = "PermitPlugin")]
 pub trait Permit: Send + Sync {
     /// Whether binding may begin; asked once, inside the scheduling cycle, after every `reserve` and before the pod is placed in
     /// the snapshot.
     ///
     /// # Errors
-    /// A [`Status`] when the pod is refused.
+    /// A [`Status`] when the pod is rejected.
     fn permit(&self, snapshot: &Snapshot, binding: &Binding<'_>) -> Result<PermitDecision, Status>;
 }
 
-/// Preparation of the node, such as attaching volumes.
+/// The PreBind extension point: prepares the node, for example by attaching volumes.
+#[doc(alias = "PreBindPlugin")]
 #[async_trait]
 pub trait PreBind: Send + Sync {
     /// Prepares the node for the pod. May be cancelled at any await; must be idempotent.
     ///
     /// # Errors
-    /// Any [`Error`] stops the binding; the pod is retried after a back-off.
+    /// Any [`Error`] stops the binding; the pod is retried after a backoff.
     async fn pre_bind(&self, client: &Client, binding: &Binding<'_>) -> Result<(), Error>;
 }
 
-/// A way of binding.
+/// The Bind extension point: binds a pod to its node.
+#[doc(alias = "BindPlugin")]
 #[async_trait]
 pub trait Bind: Send + Sync {
     /// Binds the pod; `Ok(false)` leaves it to the next plugin. Must be idempotent.
     ///
     /// # Errors
-    /// Any [`Error`] stops the binding; the pod is retried after a back-off.
+    /// Any [`Error`] stops the binding; the pod is retried after a backoff.
     async fn bind(&self, client: &Client, binding: &Binding<'_>) -> Result<bool, Error>;
 }
 
-/// Notification after binding.
+/// The PostBind extension point: a notification after binding.
+#[doc(alias = "PostBindPlugin")]
 pub trait PostBind: Send + Sync {
     /// The pod is bound.
     fn post_bind(&self, binding: &Binding<'_>);

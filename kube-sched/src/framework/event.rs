@@ -9,63 +9,63 @@ use crate::pod::PodInfo;
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum ClusterEvent {
-    /// A node appeared.
+    /// A node was added.
     NodeAdded(Arc<NodeInfo>),
-    /// A node changed in a way that decisions can see.
+    /// A node changed in a way that affects scheduling.
     NodeUpdated {
-        /// Before.
+        /// The object before the update.
         old: Arc<NodeInfo>,
-        /// After.
+        /// The object after the update.
         new: Arc<NodeInfo>,
     },
-    /// A node vanished.
+    /// A node was deleted.
     NodeRemoved(Arc<NodeInfo>),
-    /// A pod was placed, by us or by others.
+    /// A pod was assigned to a node, by this scheduler or another.
     PodPlaced(Arc<PodInfo>),
-    /// A placed pod changed, in its metadata, its specification or what it asks for.
+    /// An assigned pod's metadata, spec or requests changed.
     PlacedPodUpdated {
-        /// Before.
+        /// The object before the update.
         old: Arc<PodInfo>,
-        /// After.
+        /// The object after the update.
         new: Arc<PodInfo>,
     },
-    /// A placed pod went away or finished.
+    /// An assigned pod was deleted or finished.
     PodRemoved(Arc<PodInfo>),
     /// The waiting pod itself changed.
     PodUpdated {
-        /// Before.
+        /// The object before the update.
         old: Arc<PodInfo>,
-        /// After.
+        /// The object after the update.
         new: Arc<PodInfo>,
     },
-    /// A storage object appeared, changed or vanished.
+    /// A storage object was added, changed or was deleted.
     StorageChanged {
-        /// The key `namespace/name` of the claim, if it is one.
+        /// The `namespace/name` key, if the object is a PVC.
         claim: Option<Arc<str>>,
     },
-    /// A claim for devices appeared or changed.
+    /// A ResourceClaim was added or updated.
     ClaimChanged {
         /// Its key `namespace/name`.
         key: Arc<str>,
-        /// There was none of this name.
+        /// Whether the claim is new.
         created: bool,
-        /// It gave its devices back.
+        /// Whether the claim was deallocated.
         deallocated: bool,
-        /// Its status is another one.
+        /// Whether its status changed.
         status: bool,
     },
-    /// A class of devices appeared or changed.
+    /// A DeviceClass was added or updated.
     DeviceClassChanged,
-    /// A driver publishes other devices than before.
+    /// The devices in a driver's ResourceSlices changed.
     DevicesChanged,
-    /// A pod appeared, placed or not, that belongs to a group of a workload.
+    /// A member of a Workload's pod group was added, assigned or not.
     GangMemberArrived(Arc<PodInfo>),
-    /// A workload appeared or changed.
+    /// A workload was added or changed.
     WorkloadChanged {
         /// Its key `namespace/name`.
         key: Arc<str>,
     },
-    /// Something that no plugin may ignore, such as a fresh start of the informers.
+    /// A wildcard event that no plugin may ignore, such as an informer restart.
     Unknown,
 }
 
@@ -76,33 +76,33 @@ pub(crate) const POD_ADDED: &str = "UnschedulablePodAdd";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum EventKind {
-    /// A node appeared.
+    /// A node was added.
     NodeAdded,
     /// A node changed.
     NodeUpdated,
-    /// A node vanished.
+    /// A node was deleted.
     NodeRemoved,
-    /// A pod was placed.
+    /// A pod was assigned to a node.
     PodPlaced,
-    /// A placed pod changed, in its metadata, its specification or what it asks for.
+    /// An assigned pod's metadata, spec or requests changed.
     PlacedPodUpdated,
-    /// A placed pod went away.
+    /// An assigned pod was deleted.
     PodRemoved,
     /// The waiting pod itself changed.
     PodUpdated,
     /// A storage object changed.
     StorageChanged,
-    /// A claim for devices changed.
+    /// A ResourceClaim changed.
     ClaimChanged,
-    /// A class of devices changed.
+    /// A DeviceClass changed.
     DeviceClassChanged,
     /// The devices changed.
     DevicesChanged,
-    /// A pod of a group appeared.
+    /// A member of a pod group was added.
     GangMemberArrived,
     /// A workload changed.
     WorkloadChanged,
-    /// Something that no plugin may ignore.
+    /// A wildcard event that no plugin may ignore.
     Unknown,
 }
 
@@ -148,7 +148,7 @@ impl ClusterEvent {
         }
     }
 
-    /// What upstream's metrics call it.
+    /// The event's label value in upstream's metrics.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self.kind() {
@@ -169,7 +169,7 @@ impl ClusterEvent {
         }
     }
 
-    /// The node that appeared or changed, as it is now.
+    /// The node that was added or changed, as it is now.
     #[must_use]
     pub fn node(&self) -> Option<&Arc<NodeInfo>> {
         match self {

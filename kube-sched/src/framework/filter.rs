@@ -9,7 +9,7 @@ use crate::framework::Profile;
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, NodeView, Snapshot};
 
-/// One scheduling attempt: the pod and the state it is judged on.
+/// One scheduling cycle: the pod and the snapshot it is evaluated against.
 #[derive(Debug, Clone, Copy)]
 pub struct Cycle<'a> {
     /// The cluster.
@@ -18,43 +18,46 @@ pub struct Cycle<'a> {
     pub pod: &'a PodInfo,
 }
 
-/// The nodes that a [`PreFilter`] leaves.
+/// The nodes that remain candidates after a [`PreFilter`].
+#[doc(alias = "PreFilterResult")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Feasible {
-    /// No opinion.
+    /// All nodes remain candidates.
     All,
     /// Only these can be feasible.
     Only(Vec<NodeId>),
 }
 
-/// Judges the pod as a whole before any node is looked at.
+/// The PreFilter extension point: checks the pod before any node is evaluated.
+#[doc(alias = "PreFilterPlugin")]
 pub trait PreFilter {
-    /// Narrows the nodes or refuses the pod.
+    /// Narrows the nodes or rejects the pod.
     ///
     /// # Errors
     /// A [`Status`] when the pod cannot be placed anywhere.
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<Feasible, Status>;
 }
 
-/// Judges nodes one by one.
+/// The Filter extension point: rules out nodes that cannot run the pod.
+#[doc(alias("FilterPlugin", "predicate"))]
 pub trait Filter {
-    /// Compiles the pod's demands against the snapshot, once per attempt; `None` when every node meets them and would still do
-    /// so if any pods left their nodes.
+    /// Compiles the pod's constraints against the snapshot, once per cycle; `None` when every node satisfies them and
+    /// still would if any pods were removed.
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>>;
 }
 
 /// What a verdict or score depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
-    /// The pod's kind, the node with its pods, and facts about other nodes that are not their pods. It may be reused for pods that
-    /// differ in name only until the node changes.
+    /// The pod's template, the node with its pods, and properties of other nodes except their pods. The result may be
+    /// reused, until the node changes, for pods that differ only in name.
     Node,
     /// Anything else in the cluster too.
     Cluster,
 }
 
-/// A pod's demands in the form that is applied to each node. Called thousands of times per pod: it should not allocate
-/// for a yes.
+/// A pod's constraints, compiled for evaluation against each node. Called thousands of times per pod, so it should not
+/// allocate on success.
 pub trait NodeFilter {
     /// Whether the pod may run on `node`.
     ///
@@ -68,53 +71,57 @@ pub trait NodeFilter {
     }
 }
 
-/// A node and the status it was refused with.
+/// A node and the status it was rejected with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeStatus {
     /// The node.
     pub node: NodeId,
-    /// The plugin that refused it.
+    /// The plugin that rejected it.
     pub plugin: &'static str,
-    /// The kind of refusal and the reasons.
+    /// The kind of rejection and the reasons.
     pub status: Status,
 }
 
-/// A way out that a [`PostFilter`] found.
+/// A preemption candidate found by a [`PostFilter`]: a node and its victims.
+#[doc(alias = "Candidate")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preemption {
-    /// The node on which there will be room.
+    /// The node to nominate.
     pub node: NodeId,
-    /// Keys of the pods to remove from it, least important last.
+    /// Keys of the victim pods, least important last.
     pub victims: Vec<Arc<str>>,
-    /// How many of them break a disruption budget.
+    /// How many victims violate a PodDisruptionBudget (PDB).
     pub violations: usize,
 }
 
-/// What a [`PostFilter`] did.
+/// The result of a [`PostFilter`].
+#[doc(alias = "PostFilterResult")]
 #[derive(Debug, Clone, PartialEq)]
 pub enum PostFilterOutcome {
-    /// The pod becomes schedulable once this has been carried out.
+    /// The pod becomes schedulable after this preemption.
     Resolved(Preemption),
-    /// No help; the reasons become part of the pod's message. Room that was made for it elsewhere is given up.
+    /// The plugin cannot help; the reasons are added to the pod's message, and its nominated node is cleared.
     Unresolved(Vec<Reason>),
-    /// The pod may not be helped, or not now; the reasons become part of its message, and room that was made for it stays its own.
+    /// The pod is not eligible, at least for now; the reasons are added to its message, and it keeps its nominated
+    /// node.
     Ineligible(Vec<Reason>),
-    /// As `Ineligible`, and devices that are in the way are to be given back.
+    /// The pod is `Ineligible`, and a ResourceClaim that blocks it is to be deallocated.
     Deallocate {
-        /// The claim that has them.
+        /// The ResourceClaim to deallocate.
         claim: Arc<ResourceClaim>,
-        /// What becomes part of the pod's message.
+        /// The reasons to add to the pod's message.
         reasons: Vec<Reason>,
     },
 }
 
-/// Looks for a remedy when no node is feasible.
+/// The PostFilter extension point: runs when no node is feasible, typically to preempt.
+#[doc(alias = "PostFilterPlugin")]
 pub trait PostFilter {
-    /// `refused` has every node that a filter refused; nodes that a [`PreFilter`] ruled out are absent.
+    /// `refused` has every node that a filter rejected; nodes that a [`PreFilter`] ruled out are absent.
     fn post_filter(&self, cycle: &Cycle<'_>, profile: &Profile, refused: &[NodeStatus]) -> PostFilterOutcome;
 
-    /// As [`post_filter`](Self::post_filter), for a pod that may be like the one before: then `memo` holds what the plugin left
-    /// there. The outcome is the same. Default: nothing is kept.
+    /// Runs [`post_filter`](Self::post_filter) with a cache: if the pod is equivalent to the previous one, `memo` holds
+    /// what the plugin stored then. The outcome is the same. Default: nothing is cached.
     fn post_filter_again(
         &self,
         cycle: &Cycle<'_>,
@@ -126,8 +133,8 @@ pub trait PostFilter {
         self.post_filter(cycle, profile, refused)
     }
 
-    /// Every way out that is known, the best first, for those who leave the last word to somebody else. Default: the one that
-    /// [`post_filter`](Self::post_filter) finds.
+    /// All known preemption candidates, best first, for callers that leave the final choice to someone else. Default:
+    /// the one that [`post_filter`](Self::post_filter) finds.
     fn ways_out(&self, cycle: &Cycle<'_>, profile: &Profile, refused: &[NodeStatus]) -> Vec<Preemption> {
         match self.post_filter(cycle, profile, refused) {
             PostFilterOutcome::Resolved(preemption) => vec![preemption],

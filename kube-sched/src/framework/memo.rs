@@ -3,12 +3,13 @@
 use std::any::Any;
 use std::fmt;
 
-/// Room for one value of a plugin's own. It is empty again whenever a pod of another kind comes, or a fact about a node changes.
+/// A plugin's cache for one value. It is cleared when a pod is not equivalent to the previous one, or a node's
+/// properties change.
 #[derive(Default)]
 pub struct Memo(Option<Box<dyn Any + Send + Sync>>);
 
 impl Memo {
-    /// What was kept; a fresh value if nothing was, or something of another type.
+    /// The cached value; a default value if the cache is empty or holds another type.
     pub fn get<T: Default + Send + Sync + 'static>(&mut self) -> &mut T {
         if !self.0.as_ref().is_some_and(|kept| kept.is::<T>()) {
             self.0 = Some(Box::<T>::default());

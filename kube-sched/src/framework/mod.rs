@@ -1,4 +1,4 @@
-//! The extension points: what a scheduling plugin may do, and how plugins are found and put together.
+//! The scheduling framework: extension points, the plugin registry and profiles.
 //!
 //! A plugin is one type that implements [`Plugin`] and the traits of the extension points it takes part in; the
 //! accessors of [`Plugin`] say which. One line in a [`Registry`] makes it available to profiles.
@@ -7,7 +7,7 @@
 //! |---|---|
 //! | QueueSort | [`QueueSort`] |
 //! | PreEnqueue | [`PreEnqueue`] |
-//! | PreFilter | [`PreFilter`]: judges the pod as a whole, may narrow the nodes |
+//! | PreFilter | [`PreFilter`]: checks the pod, may narrow the nodes |
 //! | PreFilter's cycle state, Filter | [`Filter`] compiles the pod into a [`NodeFilter`]; no state bag, no look-ups per node |
 //! | PreFilter's AddPod, RemovePod | not needed: what-if runs on a [fork](crate::Snapshot::fork) |
 //! | PostFilter | [`PostFilter`] |

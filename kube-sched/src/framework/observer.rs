@@ -2,25 +2,26 @@
 
 use super::Code;
 
-/// An extension point inside a decision.
+/// An extension point of the scheduling cycle.
+#[doc(alias = "ExtensionPoint")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Point {
-    /// The pod is judged as a whole, and filters are compiled for it.
+    /// The pod is checked, and filters are compiled for it.
     PreFilter,
-    /// Nodes are judged.
+    /// Nodes are filtered.
     Filter,
-    /// A way out is looked for.
+    /// No node is feasible; plugins try a remedy such as preemption.
     PostFilter,
     /// Scores are compiled for the pod.
     PreScore,
     /// Feasible nodes are scored.
     Score,
-    /// Scores are brought into their range.
+    /// Scores are normalized.
     NormalizeScore,
 }
 
 impl Point {
-    /// What upstream's metrics call it.
+    /// The extension point's label value in upstream's metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -34,16 +35,16 @@ impl Point {
     }
 }
 
-/// How a point or plugin ended; `None` is a yes.
+/// The result of an extension point or plugin; `None` is success.
 pub type Verdict = Option<Code>;
 
-/// Hears where a decision is, so that others can hold a clock to it: a decision knows none, and nothing that an observer does
-/// changes it. `()` hears nothing and costs nothing.
+/// Receives progress callbacks from a scheduling cycle, so that callers can time it: the cycle itself has no clock, and
+/// an observer cannot affect it. `()` is a zero-cost no-op observer.
 ///
-/// A point begins and ends, and within it plugins do, one after the other. A filter begins and ends for each node
-/// that it is asked about; verdicts that are known from an earlier pod are not asked for.
+/// An extension point begins and ends, and within it each plugin does, in sequence. A filter begins and ends once per
+/// node that it evaluates; verdicts cached from an earlier pod are not evaluated again.
 pub trait Observer {
-    /// Whether plugins are to be told of; asked once for each decision.
+    /// Whether to receive per-plugin callbacks; queried once per cycle.
     fn hears_plugins(&self) -> bool {
         false
     }
@@ -53,14 +54,14 @@ pub trait Observer {
         let _ = point;
     }
 
-    /// It is over.
+    /// An extension point ends.
     fn point_ends(&mut self, point: Point, verdict: Verdict) {
         let _ = (point, verdict);
     }
 
-    /// The plugin at this place of the profile has been evaluated so many times: once in PreFilter and PreScore if it has something
-    /// to say about the pod, in Filter and Score once for each node that it was asked about. Told in every decision, whether it
-    /// [hears plugins](Self::hears_plugins) or not.
+    /// Reports how often the plugin at this index of the profile was evaluated: once in PreFilter and PreScore if it
+    /// applies to the pod, and once per evaluated node in Filter and Score. Called in every cycle, regardless of
+    /// [`hears_plugins`](Self::hears_plugins).
     fn evaluated(&mut self, point: Point, place: usize, times: usize) {
         let _ = (point, place, times);
     }
@@ -70,7 +71,7 @@ pub trait Observer {
         let _ = (point, plugin);
     }
 
-    /// It is done.
+    /// A plugin ends.
     fn plugin_ends(&mut self, point: Point, plugin: &'static str, verdict: Verdict) {
         let _ = (point, plugin, verdict);
     }

@@ -26,33 +26,33 @@ macro_rules! points {
 }
 
 points! {
-    /// Its order of the queue.
+    /// The plugin's QueueSort implementation, if any.
     as_queue_sort: QueueSort,
-    /// Its say in whether a pod may enter the queue.
+    /// The plugin's PreEnqueue implementation, if any.
     as_pre_enqueue: PreEnqueue,
-    /// Its judgement of the pod as a whole.
+    /// The plugin's PreFilter implementation, if any.
     as_pre_filter: PreFilter,
-    /// Its judgement of each node.
+    /// The plugin's Filter implementation, if any.
     as_filter: Filter,
-    /// Its remedy when no node is feasible.
+    /// The plugin's PostFilter implementation, if any.
     as_post_filter: PostFilter,
-    /// Its ranking of feasible nodes.
+    /// The plugin's Score implementation, if any.
     as_score: Score,
-    /// Its bookkeeping for a chosen node.
+    /// The plugin's Reserve implementation, if any.
     as_reserve: Reserve,
-    /// Its last word before binding.
+    /// The plugin's Permit implementation, if any.
     as_permit: Permit,
-    /// Its preparation of the node.
+    /// The plugin's PreBind implementation, if any.
     as_pre_bind: PreBind,
-    /// Its way of binding.
+    /// The plugin's Bind implementation, if any.
     as_bind: Bind,
-    /// Its notification after binding.
+    /// The plugin's PostBind implementation, if any.
     as_post_bind: PostBind,
-    /// Its knowledge of which events may help a pod that it refused.
+    /// The plugin's queueing hints, if any: which events may help a pod that it rejected.
     as_queueing_hints: QueueingHints,
 }
 
-/// Within an `impl` of [`Plugin`](crate::framework::Plugin), says in which extension points the type takes part.
+/// Within an `impl` of [`Plugin`](crate::framework::Plugin), declares which extension points the type implements.
 #[macro_export]
 macro_rules! takes_part {
     (@ $method:ident $point:ident) => {

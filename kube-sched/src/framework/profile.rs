@@ -10,7 +10,7 @@ use crate::{Error, plugins};
 pub struct EnabledPlugin {
     /// The plugin; takes part in every extension point it implements.
     pub plugin: Arc<dyn Plugin>,
-    /// The weight of its score; unit: factor, zero keeps it from scoring.
+    /// The weight of its score, a multiplier; zero disables its scoring.
     pub weight: i64,
 }
 
@@ -19,9 +19,9 @@ pub struct EnabledPlugin {
 pub struct Profile {
     /// Pods with this `spec.schedulerName` are scheduled by this profile.
     pub scheduler_name: String,
-    /// The plugins, in the order in which they are asked.
+    /// The plugins, in the order in which they run.
     pub plugins: Vec<EnabledPlugin>,
-    /// How many of the nodes are looked for before scoring begins: percent of all nodes, 1 to 100; `None` adapts to the
+    /// How many feasible nodes to find before scoring, as a percentage of all nodes, 1 to 100; `None` adapts to the
     /// cluster's size (all nodes up to 100 nodes, 50 % shrinking to 5 % for larger clusters).
     pub percentage_of_nodes_to_score: Option<u8>,
 }
@@ -53,10 +53,10 @@ impl Profile {
         self
     }
 
-    /// Whether the plugins make a scheduler.
+    /// Validates the profile.
     ///
     /// # Errors
-    /// [`Error::Config`] when there is not exactly one queue order, no way to bind, or a percentage over 100.
+    /// [`Error::Config`] unless there is exactly one QueueSort plugin, a Bind plugin, and a percentage of at most 100.
     pub fn validate(&self) -> Result<(), Error> {
         let count = |has: fn(&dyn Plugin) -> bool| self.plugins.iter().filter(|p| has(&*p.plugin)).count();
         let reason = if count(|p| p.as_queue_sort().is_some()) != 1 {

@@ -7,13 +7,15 @@ use crate::pod::PodInfo;
 use crate::queue::QueuedPod;
 use crate::snapshot::GateView;
 
-/// The order of the active queue.
+/// The QueueSort extension point: orders the active queue.
+#[doc(alias = "QueueSortPlugin")]
 pub trait QueueSort {
     /// Which of two waiting pods is scheduled first (`Less` goes first). Must be a total order.
     fn compare(&self, a: &QueuedPod, b: &QueuedPod) -> Ordering;
 }
 
-/// A gate in front of the queue; a gated pod costs nothing until it or the cluster changes.
+/// The PreEnqueue extension point: gates entry to the queue. A gated pod costs nothing until it or the cluster changes.
+#[doc(alias = "PreEnqueuePlugin")]
 pub trait PreEnqueue {
     /// Whether the pod may be scheduled at all, as far as the pod itself and `view` tell.
     ///
@@ -22,21 +24,24 @@ pub trait PreEnqueue {
     fn pre_enqueue(&self, pod: &PodInfo, view: &GateView) -> Result<(), Status>;
 }
 
-/// What an event means for a pod that a plugin refused.
+/// A queueing hint: whether an event should requeue a pod that the plugin rejected.
+#[doc(alias = "QueueingHint")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hint {
-    /// It may fit now: try again.
+    /// The pod may fit now: requeue it.
     Queue,
     /// It changes nothing for this pod.
     Skip,
 }
 
-/// A plugin's knowledge of which events may make a pod schedulable that it refused.
+/// Tells the queue which events may make a pod schedulable after the plugin rejected it.
 ///
 /// A plugin that filters without giving hints has its pods retried after every event.
+#[doc(alias("EnqueueExtensions", "QueueingHintFn"))]
 pub trait QueueingHints {
-    /// The kinds of events that may help a pod at all. Pods that it refused are not even looked at when others
-    /// happen, so that ten thousand gated pods cost nothing while pods come and go. Default: all kinds.
+    /// The event kinds that may help a pod at all. Other events do not touch the pods that the plugin rejected, so ten
+    /// thousand gated pods cost nothing during pod churn. Default: all kinds.
+    #[doc(alias = "EventsToRegister")]
     fn events(&self) -> &'static [EventKind] {
         EventKind::ALL
     }

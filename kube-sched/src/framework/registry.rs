@@ -66,7 +66,7 @@ impl Registry {
         self.factories.contains_key(name)
     }
 
-    /// Makes the plugin called `name`.
+    /// Instantiates the plugin called `name`.
     ///
     /// # Errors
     /// [`Error::UnknownPlugin`] when there is none, [`Error::PluginArgs`] when it rejects its arguments.

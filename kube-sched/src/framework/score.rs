@@ -6,18 +6,21 @@ use crate::snapshot::NodeId;
 /// The best score a plugin can give a node.
 pub const MAX_NODE_SCORE: i64 = 100;
 
-/// Ranks feasible nodes.
+/// The Score extension point: ranks feasible nodes.
+#[doc(alias = "ScorePlugin")]
 pub trait Score {
-    /// Compiles the pod's preferences, once per attempt; `None` when the plugin has no opinion on this pod.
+    /// Compiles the pod's preferences, once per cycle; `None` skips the plugin for this pod.
+    #[doc(alias = "PreScore")]
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>>;
 }
 
 /// A pod's preferences in the form that is applied to nodes.
 pub trait NodeScore {
-    /// Writes the raw score of each node of `nodes` to the same place of `scores`; both have the same length.
+    /// Writes the raw score of each node in `nodes` to the same index of `scores`; both have the same length.
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]);
 
-    /// Brings raw scores into 0..=[`MAX_NODE_SCORE`]; does nothing where they are already.
+    /// Normalizes raw scores to 0..=[`MAX_NODE_SCORE`]; a no-op where they are already in range.
+    #[doc(alias = "NormalizeScore")]
     fn normalize(&mut self, scores: &mut [i64]) {
         let _ = scores;
     }
@@ -28,7 +31,8 @@ pub trait NodeScore {
     }
 }
 
-/// Scales scores linearly so that the largest becomes [`MAX_NODE_SCORE`]; `reverse` turns the order round.
+/// Scales scores linearly so that the largest becomes [`MAX_NODE_SCORE`]; `reverse` inverts the order.
+#[doc(alias = "DefaultNormalizeScore")]
 pub fn normalize(scores: &mut [i64], reverse: bool) {
     let highest = scores.iter().copied().max().unwrap_or_default();
     for score in scores {

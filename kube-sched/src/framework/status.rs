@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Why a pod or node was refused; shared or static, so that repeating it for thousands of nodes is cheap.
+/// Why a pod or node was rejected; shared or static, so that repeating it for thousands of nodes is cheap.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
-    /// A text known at compile time.
+    /// A static string.
     Static(&'static str),
-    /// A text made for this decision.
+    /// A string built for this decision.
     Shared(Arc<str>),
 }
 
@@ -45,7 +45,8 @@ impl From<Cow<'static, str>> for Reason {
     }
 }
 
-/// Reasons, one at least; the usual single one costs no allocation, for thousands of nodes may be refused for each pod.
+/// One or more reasons. The usual single reason needs no allocation, because thousands of nodes may be rejected per
+/// pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reasons(Few);
 
@@ -86,36 +87,37 @@ impl Deref for Reasons {
     }
 }
 
-/// What kind of no it is.
+/// The code of a non-success [`Status`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Code {
-    /// Not now; removing pods could change it.
+    /// The pod does not fit now; preemption could change that.
     Unschedulable,
-    /// Not now, and preemption cannot change it.
+    /// The pod does not fit now, and preemption cannot change that.
+    #[doc(alias = "UnschedulableAndUnresolvable")]
     Unresolvable,
     /// The pod waits for something outside the cluster's state.
     Pending,
-    /// The plugin itself failed; the pod is retried after a back-off.
+    /// The plugin itself failed; the pod is retried after a backoff.
     Error,
 }
 
-/// An extension point's no. Its yes is `Ok`, as everywhere in Rust.
+/// A plugin's rejection or error at an extension point. Success is `Ok`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// The kind.
+    /// The status code.
     pub code: Code,
     /// The reasons; texts follow upstream because users read and tools match them.
     pub reasons: Reasons,
 }
 
 impl Status {
-    /// A no that preemption might turn.
+    /// A rejection that preemption might resolve.
     #[must_use]
     pub fn unschedulable(reason: impl Into<Reason>) -> Self {
         Self { code: Code::Unschedulable, reasons: reason.into().into() }
     }
 
-    /// A no that preemption cannot turn.
+    /// A rejection that preemption cannot resolve.
     #[must_use]
     pub fn unresolvable(reason: impl Into<Reason>) -> Self {
         Self { code: Code::Unresolvable, reasons: reason.into().into() }
@@ -127,7 +129,7 @@ impl Status {
         Self { code: Code::Error, reasons: reason.into().into() }
     }
 
-    /// Whether this says no rather than reporting a failure.
+    /// Whether this is a rejection rather than an error.
     #[must_use]
     pub fn is_rejection(&self) -> bool {
         self.code != Code::Error

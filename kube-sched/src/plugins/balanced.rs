@@ -11,7 +11,7 @@ use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Plugin, PluginArgs, Rea
 use crate::plugins::args::{accept, decode};
 use crate::snapshot::{NodeId, Snapshot};
 
-/// Prefers nodes on which the used shares of some resources differ little.
+/// Prefers nodes whose utilization is balanced across resources.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct NodeResourcesBalancedAllocation {
@@ -29,10 +29,10 @@ impl NodeResourcesBalancedAllocation {
     /// The plugin's name.
     pub const NAME: &str = "NodeResourcesBalancedAllocation";
 
-    /// Reads `NodeResourcesBalancedAllocationArgs`.
+    /// Parses `NodeResourcesBalancedAllocationArgs`.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for fields that do not exist, resources that are named twice and weights other than one.
+    /// [`Error::PluginArgs`] for unknown fields, resources that are named twice and weights other than one.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let mut plugin: Self = decode(Self::NAME, args, &["resources"])?;
         if plugin.resources.is_empty() {

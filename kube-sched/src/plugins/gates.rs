@@ -4,7 +4,7 @@ use crate::framework::{ClusterEvent, EventKind, Hint, Plugin, PreEnqueue, Queuei
 use crate::pod::PodInfo;
 use crate::snapshot::GateView;
 
-/// Holds a pod back while `spec.schedulingGates` is not empty.
+/// Keeps a pod gated while `spec.schedulingGates` is not empty.
 #[derive(Debug, Clone, Copy)]
 pub struct SchedulingGates;
 

@@ -17,11 +17,12 @@ use crate::pod::PodInfo;
 use crate::selector::{meets, term_matches};
 use crate::snapshot::{LabelKey, LabelValue, NodeId, NodeView, Snapshot};
 
-/// Refuses nodes that a pod's `nodeSelector` or required affinity does not match; prefers those its preferences match.
+/// Rejects nodes that do not match a pod's `nodeSelector` or required node affinity; scores nodes by its preferred
+/// terms.
 #[derive(Debug, Clone, PartialEq, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeAffinity {
-    /// What every pod of the profile demands and prefers besides. Default: nothing.
+    /// Node affinity added to every pod of the profile. Default: none.
     pub added_affinity: Option<AddedAffinity>,
 }
 
@@ -29,10 +30,10 @@ impl NodeAffinity {
     /// The plugin's name.
     pub const NAME: &str = "NodeAffinity";
 
-    /// Reads `NodeAffinityArgs`.
+    /// Parses `NodeAffinityArgs`.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for fields that do not exist and terms that could never be applied to a node.
+    /// [`Error::PluginArgs`] for unknown fields and terms that could never be applied to a node.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let plugin: Self = decode(Self::NAME, args, &["addedAffinity"])?;
         let mut complaints = Complaints::default();

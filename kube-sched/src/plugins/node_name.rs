@@ -6,7 +6,7 @@ use crate::framework::{ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, Qu
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
 
-/// Refuses every node but the one in `spec.nodeName`.
+/// Rejects every node but the one in `spec.nodeName`.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeName;
 

@@ -6,7 +6,7 @@ use crate::framework::{
 use crate::pod::{HostPort, PodInfo};
 use crate::snapshot::NodeView;
 
-/// Refuses nodes on which a wanted host port is taken.
+/// Rejects nodes on which a requested `hostPort` is in use.
 #[derive(Debug, Clone, Copy)]
 pub struct NodePorts;
 

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use crate::framework::{Plugin, QueueSort};
 use crate::queue::QueuedPod;
 
-/// The default order of the queue.
+/// The default QueueSort plugin: orders pods by priority.
 #[derive(Debug, Clone, Copy)]
 pub struct PrioritySort;
 

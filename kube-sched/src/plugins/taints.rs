@@ -10,7 +10,7 @@ use crate::pod::PodInfo;
 use crate::selector::tolerated;
 use crate::snapshot::{NodeId, NodeView, Snapshot};
 
-/// Refuses nodes with untolerated `NoSchedule` and `NoExecute` taints; prefers those with fewer untolerated `PreferNoSchedule` ones.
+/// Rejects nodes with untolerated `NoSchedule` and `NoExecute` taints; prefers those with fewer untolerated `PreferNoSchedule` ones.
 #[derive(Debug, Clone, Copy)]
 pub struct TaintToleration;
 

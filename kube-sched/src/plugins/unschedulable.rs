@@ -7,7 +7,7 @@ use crate::pod::PodInfo;
 use crate::selector::tolerated;
 use crate::snapshot::NodeView;
 
-/// Refuses nodes with `spec.unschedulable`.
+/// Rejects nodes with `spec.unschedulable`.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeUnschedulable;
 

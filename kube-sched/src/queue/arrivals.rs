@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Arrival {
     /// `active`, `backoff`, `unschedulable` or `gated`.
     pub queue: &'static str,
-    /// The event, in upstream's words.
+    /// The event, by its upstream name.
     pub cause: &'static str,
 }
 

@@ -7,13 +7,13 @@ use crate::Error;
 /// Configuration of a [`SchedulingQueue`](super::SchedulingQueue).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueConfig {
-    /// Back-off after the first failed attempt; doubles with each further one. Default 1 s.
+    /// Backoff after the first failed attempt; doubles with each further one. Default 1 s.
     pub initial_backoff: Duration,
-    /// Longest back-off. Default 10 s.
+    /// Longest backoff. Default 10 s.
     pub max_backoff: Duration,
     /// How long a pod may stay in the unschedulable pool before it is tried again anyway. Default 5 min.
     pub max_unschedulable: Duration,
-    /// How many events are remembered for pods in flight; a pod that misses some is retried. Default 10,000.
+    /// How many events are kept for in-flight pods; a pod that misses some is requeued. Default 10,000.
     pub max_events: usize,
 }
 
@@ -29,10 +29,10 @@ impl Default for QueueConfig {
 }
 
 impl QueueConfig {
-    /// Whether the times make sense.
+    /// Validates the durations.
     ///
     /// # Errors
-    /// [`Error::Config`] when a time is zero or the back-off's maximum lies below its beginning.
+    /// [`Error::Config`] when a duration is zero or the maximum backoff is below the initial one.
     pub fn validate(&self) -> Result<(), Error> {
         if self.initial_backoff.is_zero()
             || self.max_backoff < self.initial_backoff
@@ -46,7 +46,7 @@ impl QueueConfig {
         Ok(())
     }
 
-    /// The back-off after so many attempts.
+    /// The backoff after the given number of attempts.
     #[must_use]
     pub fn backoff(&self, attempts: u32) -> Duration {
         let factor = 1_u32.checked_shl(attempts.saturating_sub(1)).unwrap_or(u32::MAX);

@@ -1,5 +1,5 @@
-//! The pods that wait for a node: an ordered active queue, a back-off queue and a pool of unschedulable pods that only
-//! events wake. Time is an argument, so the queue is as testable as a map.
+//! The scheduling queue: an ordered active queue, a backoff queue, and a pool of unschedulable pods that events
+//! requeue. Time is passed as an argument, so the queue is as testable as a map.
 
 mod arrivals;
 mod config;

@@ -66,22 +66,23 @@ struct InFlight {
     since: u64,
 }
 
-/// How many pods are where.
+/// The number of pods in each part of the scheduling queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct QueueSizes {
     /// Ready to be scheduled.
     pub active: usize,
-    /// Waiting for the end of a back-off.
+    /// Waiting for the end of a backoff.
     pub backoff: usize,
     /// Waiting for an event.
     pub unschedulable: usize,
-    /// Held back by a gate.
+    /// Gated by a PreEnqueue plugin.
     pub gated: usize,
-    /// Handed out, outcome open.
+    /// Popped, with no outcome reported yet.
     pub in_flight: usize,
 }
 
 /// The scheduling queue. Bounded by the number of pending pods in the cluster.
+#[doc(alias("PriorityQueue", "activeQ", "backoffQ"))]
 #[derive(Debug)]
 pub struct SchedulingQueue {
     config: QueueConfig,
@@ -137,12 +138,13 @@ impl SchedulingQueue {
         Self { hints: HintTimer::new(metrics), ..self }
     }
 
-    /// Shows the gates what they may look at from now on. Pods that are held back notice when an event tells them to look.
+    /// Sets the view that PreEnqueue plugins see. Gated pods are re-evaluated against it only when an event requeues
+    /// them.
     pub fn show(&mut self, view: GateView) {
         self.view = view;
     }
 
-    /// Takes in a pending pod, new or changed; returns whether it is new.
+    /// Adds or updates a pending pod; returns whether it is new.
     pub fn upsert(&mut self, pod: Arc<PodInfo>, now: Instant) -> bool {
         if let Some(flight) = self.in_flight.get_mut(&pod.key) {
             let old = std::mem::replace(&mut flight.pod, Arc::clone(&pod));
@@ -182,14 +184,14 @@ impl SchedulingQueue {
         false
     }
 
-    /// Forgets a pod that is gone, bound or none of ours any more; returns whether it was waiting.
+    /// Removes a pod that is deleted, bound or no longer this scheduler's; returns whether it was queued.
     pub fn remove(&mut self, key: &str) -> bool {
         let waited = self.take(key).is_some();
         self.done(key);
         waited
     }
 
-    /// Hands out the pod that goes first. Its fate must be reported by [`done`](Self::done) or [`fail`](Self::fail).
+    /// Pops the next pod. Its outcome must be reported with [`done`](Self::done) or [`fail`](Self::fail).
     pub fn pop(&mut self, now: Instant) -> Option<QueuedPod> {
         self.flush(now);
         let key =
@@ -211,15 +213,16 @@ impl SchedulingQueue {
         }
     }
 
-    /// The pod handed out has found its place.
+    /// Reports that a popped pod was scheduled.
     pub fn done(&mut self, key: &str) {
         if self.in_flight.remove(key).is_some() {
             self.drop_seen_events();
         }
     }
 
-    /// The pod handed out found no place: it waits for an event that one of `rejected_by` cares about, or, if that is
-    /// empty, for the end of a back-off. A pod that was removed in the meantime is dropped.
+    /// Reports that a popped pod was not scheduled: it waits for an event relevant to one of `rejected_by` or, if that
+    /// is empty, for its backoff to expire. A pod that was removed in the meantime is dropped.
+    #[doc(alias = "AddUnschedulableIfNotPresent")]
     pub fn fail(&mut self, queued: QueuedPod, rejected_by: Vec<&'static str>, now: Instant) {
         let Some((queued, since)) = self.take_back(queued, rejected_by, now) else { return };
         let missed = since < self.first_event;
@@ -233,8 +236,8 @@ impl SchedulingQueue {
         self.drop_seen_events();
     }
 
-    /// The pod handed out found no place, but its victims are about to make room: it waits for [`release`](Self::release),
-    /// whatever happens meanwhile. Each victim that goes would otherwise wake every pod that waits for its own, in vain.
+    /// Parks a popped pod while its victims are preempted: it ignores all events until [`release`](Self::release).
+    /// Otherwise each deleted victim would needlessly requeue every pod that is waiting for its own victims.
     pub fn hold(&mut self, queued: QueuedPod, rejected_by: Vec<&'static str>, now: Instant) {
         if let Some((queued, _)) = self.take_back(queued, rejected_by, now) {
             self.put(queued, Place::Held(now), FAILURE);
@@ -242,14 +245,15 @@ impl SchedulingQueue {
         }
     }
 
-    /// Ends a [`hold`](Self::hold): the pod is tried again.
+    /// Ends a [`hold`](Self::hold) and requeues the pod.
     pub fn release(&mut self, key: &str, now: Instant) {
         if self.is_held(key) {
             self.requeue(key, ACTIVATION, now);
         }
     }
 
-    /// Ends a [`hold`](Self::hold) that was in vain: the pod is tried again after its back-off, even if nobody else waits.
+    /// Ends an unsuccessful [`hold`](Self::hold): the pod is retried after its backoff, even if no other pod is
+    /// waiting.
     pub fn give_up(&mut self, key: &str, now: Instant) {
         if self.is_held(key)
             && let Some(Entry { queued, .. }) = self.take(key)
@@ -281,7 +285,7 @@ impl SchedulingQueue {
         Some((queued, since))
     }
 
-    /// Puts a pod back whose binding failed, to be tried again after a back-off.
+    /// Requeues a pod whose binding failed, with backoff.
     pub fn retry(&mut self, queued: QueuedPod, now: Instant) {
         if !self.pods.contains_key(&queued.pod.key) && !self.in_flight.contains_key(&queued.pod.key) {
             let backoff_until = now + self.config.backoff(queued.attempts);
@@ -290,7 +294,8 @@ impl SchedulingQueue {
         }
     }
 
-    /// Wakes the pods that `event` may help.
+    /// Requeues the pods that `event` may make schedulable.
+    #[doc(alias = "MoveAllToActiveOrBackoffQueue")]
     pub fn on_event(&mut self, event: &ClusterEvent, now: Instant) {
         let waiting = self.woken_by.get(event.kind() as usize).into_iter().flatten();
         let wakes = |key| self.pods.get(key).is_some_and(|entry| self.worth_retrying(&entry.queued, event));
@@ -304,7 +309,7 @@ impl SchedulingQueue {
         }
     }
 
-    /// Ends back-offs that are over and retries pods that have been unschedulable for too long.
+    /// Requeues pods whose backoff has expired, and pods that have been unschedulable for too long.
     pub fn flush(&mut self, now: Instant) {
         while let Some(key) = first_until(&self.backoff, now).or_else(|| first_until(&self.penalty, now)) {
             self.requeue(&key, "BackoffComplete", now);
@@ -325,7 +330,7 @@ impl SchedulingQueue {
         [first(&self.backoff), first(&self.penalty), leftover].into_iter().flatten().min()
     }
 
-    /// How many pods are where.
+    /// The number of pods in each part of the queue.
     #[must_use]
     pub fn sizes(&self) -> QueueSizes {
         let (backoff, unschedulable, gated) =
@@ -334,7 +339,7 @@ impl SchedulingQueue {
         QueueSizes { active, backoff, unschedulable, gated, in_flight: self.in_flight.len() }
     }
 
-    /// Whether a pod could be handed out without waiting.
+    /// Whether a pod can be popped without waiting.
     #[must_use]
     pub fn has_active(&self) -> bool {
         !self.active.is_empty() || !self.backoff.is_empty()
@@ -345,12 +350,12 @@ impl SchedulingQueue {
         self.arrivals.take()
     }
 
-    /// The plugins that refused pods that are in the queue, if that has changed since the last call.
+    /// The plugins that rejected pods that are in the queue, if that has changed since the last call.
     pub fn take_rejections(&mut self) -> impl Iterator<Item = Rejection> {
         self.rejections.take_changed()
     }
 
-    /// The names of the events that are kept for the pods that were handed out, one for each event.
+    /// The names of the events kept for in-flight pods, one per event.
     pub fn kept_events(&self) -> impl Iterator<Item = &'static str> {
         self.events.iter().map(ClusterEvent::label)
     }

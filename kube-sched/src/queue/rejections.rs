@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-/// A plugin of a profile, and the pods in the queue that it refused.
+/// A plugin of a profile, and the pods in the queue that it rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rejection {
-    /// The profile's place among the queue's.
+    /// The profile's index among the queue's profiles.
     pub profile: usize,
     /// The plugin.
     pub plugin: &'static str,
-    /// How many pods; a pod counts for each plugin that refused it.
+    /// How many pods; a pod counts for each plugin that rejected it.
     pub pods: usize,
 }
 

@@ -8,7 +8,8 @@ use tokio::time::Instant;
 use crate::framework::Profile;
 use crate::pod::PodInfo;
 
-/// A pod on its way through the queue.
+/// A pod in the scheduling queue, with its attempt history.
+#[doc(alias = "QueuedPodInfo")]
 #[derive(Debug, Clone)]
 pub struct QueuedPod {
     /// The pod.
@@ -19,9 +20,9 @@ pub struct QueuedPod {
     pub added_at: Instant,
     /// When it entered the queue this time.
     pub queued_at: Instant,
-    /// When its back-off ends.
+    /// When its backoff ends.
     pub backoff_until: Instant,
-    /// The plugins that refused it at the last attempt; empty after a failure.
+    /// The plugins that rejected it at the last attempt; empty after a failure.
     pub rejected_by: Vec<&'static str>,
 }
 

@@ -71,7 +71,7 @@ impl Resources {
         }
     }
 
-    /// Whether nothing but pods is asked for.
+    /// Whether all amounts except `pods` are zero.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let Amounts { milli_cpu, memory, ephemeral_storage, .. } = self.base;

@@ -28,8 +28,9 @@ pub fn effective_requests(pod: &Pod) -> Result<Resources, Error> {
     total(pod, &[])
 }
 
-/// As [`effective_requests`], with a small amount assumed for each container that names no CPU or memory. One that names zero means
-/// it, and in a pod with requests of its own nothing is assumed of what is named there or by any container.
+/// The [`effective_requests`] of a pod, with a small default for each container that requests no CPU or memory. An
+/// explicit zero is kept. In a pod with pod-level requests, no default applies to a resource that the pod or any
+/// container specifies.
 ///
 /// # Errors
 /// [`Error::Quantity`] when a quantity of the pod is malformed.

@@ -12,11 +12,12 @@ use crate::framework::{
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, Snapshot};
 
-/// Decides where `pod` runs.
+/// Runs one scheduling cycle: decides which node `pod` runs on.
 ///
-/// Reads nothing but its arguments and changes nothing but `rng`: the same arguments give the same decision. The search
-/// starts at a node drawn from `rng` and stops when enough feasible nodes are found; of nodes with
-/// equal scores one is drawn. [`Reuse`] decides the same, faster, for many pods of one kind.
+/// Reads only its arguments and mutates only `rng`, so the same arguments give the same decision. The search starts at
+/// a random node and stops once enough feasible nodes are found; ties are broken at random. [`Reuse`] gives the same
+/// decisions faster for many equivalent pods.
+#[doc(alias = "schedulePod")]
 #[must_use]
 pub fn schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, rng: &mut Rng) -> Decision {
     decide(snapshot, pod, profile, rng, None, &mut Watched::new(&mut ()))
@@ -115,7 +116,7 @@ pub(crate) fn place<O: Observer + ?Sized>(
 /// Applies every filter of `profile` to one node.
 ///
 /// # Errors
-/// The status of the first plugin that refuses the node.
+/// The status of the first plugin that rejects the node.
 pub fn check_node(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, node: NodeId) -> Result<(), Status> {
     check_filters(&Cycle { snapshot, pod }, profile, node).map_err(|(_, status)| status)
 }

@@ -8,18 +8,20 @@ use k8s_openapi::api::resource::v1::ResourceClaim;
 use crate::framework::{NodeStatus, Preemption, Reason, Status};
 use crate::snapshot::NodeId;
 
-/// A decision that explains itself: for every node it looked at, who refused it and why, or every score.
+/// The result of a scheduling cycle: for every evaluated node, either the plugin that rejected it and why, or its
+/// scores.
+#[doc(alias("ScheduleResult", "Diagnosis"))]
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision {
     /// What is to be done.
     pub outcome: Outcome,
     /// Nodes in the cluster.
     pub total_nodes: usize,
-    /// The plugin that refused the pod as a whole, if one did.
+    /// The plugin that rejected the pod as a whole, if one did.
     pub refused_pod: Option<(&'static str, Status)>,
-    /// The plugins that ruled out all but a few nodes beforehand.
+    /// The PreFilter plugins that narrowed the set of nodes.
     pub narrowed_by: Vec<&'static str>,
-    /// The nodes that were refused, in the order in which they were looked at.
+    /// The rejected nodes, in evaluation order.
     pub refused: Vec<NodeStatus>,
     /// The feasible nodes, in the order in which they were found.
     pub feasible: Vec<NodeId>,
@@ -27,13 +29,13 @@ pub struct Decision {
     pub scores: Vec<PluginScores>,
     /// The sum of the weighted scores of each feasible node.
     pub totals: Vec<i64>,
-    /// A way to make the pod schedulable, if one was found.
+    /// The preemption that would make the pod schedulable, if one was found.
     pub preemption: Option<Preemption>,
-    /// Why there is no such way.
+    /// Why PostFilter could not make the pod schedulable.
     pub post_filter: Vec<Reason>,
-    /// A claim that is to give its devices back, since they keep the pod from its nodes.
+    /// A ResourceClaim to deallocate, because its devices keep the pod off its nodes.
     pub deallocation: Option<Arc<ResourceClaim>>,
-    /// Whether no way was found, so that room that was made for the pod before is of no use to it.
+    /// Whether PostFilter found no remedy, so the pod's nominated node is to be cleared.
     pub gives_up_nomination: bool,
 }
 
@@ -46,27 +48,27 @@ pub enum Outcome {
     Unschedulable,
     /// Try again later: a plugin failed.
     Failed {
-        /// What the plugin was asked.
+        /// The stage at which the plugin failed.
         stage: FailedAt,
         /// The plugin.
         plugin: &'static str,
-        /// What it said.
+        /// The plugin's status.
         status: Status,
     },
 }
 
-/// A question to plugins whose failure ends the cycle.
+/// The stage at which a plugin's failure aborted the cycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailedAt {
-    /// Whether the pod can be placed at all.
+    /// The PreFilter extension point.
     PreFilter,
-    /// Whether it can be placed on a node.
+    /// The Filter extension point.
     Filter,
-    /// Whether what it needs on its node can be set aside.
+    /// The Reserve extension point.
     Reserve,
-    /// Whether it may be bound.
+    /// The Permit extension point.
     Permit,
-    /// What an extender thinks of its nodes.
+    /// A call to an extender.
     Extender,
 }
 
@@ -134,7 +136,8 @@ impl Decision {
         }
     }
 
-    /// The plugins that stand in the way, each once; events that none of them cares about need not wake the pod.
+    /// The plugins that rejected the pod, deduplicated; events relevant to none of them need not requeue it.
+    #[doc(alias = "UnschedulablePlugins")]
     #[must_use]
     pub fn rejected_by(&self) -> Vec<&'static str> {
         let nodes = self.refused.iter().map(|refused| refused.plugin);
@@ -147,7 +150,8 @@ impl Decision {
         plugins
     }
 
-    /// Why the pod is not placed, in upstream's words: the number of nodes for each reason.
+    /// Why the pod is unschedulable, in upstream's wording: the number of nodes for each reason.
+    #[doc(alias = "FitError")]
     #[must_use]
     pub fn message(&self) -> String {
         if let Outcome::Failed { stage, plugin, status } = &self.outcome {

@@ -1,4 +1,4 @@
-//! The scheduling decision: a pure function of a snapshot, a pod, a profile and a seeded generator.
+//! The scheduling cycle: a pure function of a snapshot, a pod, a profile and a seeded RNG.
 
 mod cycle;
 mod decision;

@@ -12,11 +12,12 @@ use crate::framework::{Memo, Observer, Plugin, Profile, Watched};
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, NodeView, Snapshot};
 
-/// Verdicts and scores of the previous pod, for pods that differ in name only.
+/// A cache of the previous pod's filter verdicts and scores, for pods that differ only in name.
 ///
-/// A verdict or score that depends on nothing but a node and the pod's kind holds until the node changes; only nodes that did
-/// are judged anew. What depends on the rest of the cluster, such as affinity and spreading, is judged every time. Decisions
-/// are the same as without, down to their explanations. Memory: some 100 bytes for each node.
+/// A verdict or score that depends only on a node and the pod's template is valid until the node changes; only changed
+/// nodes are re-evaluated. Anything that depends on the rest of the cluster, such as pod affinity and topology spread,
+/// is evaluated every time. Decisions are identical to uncached ones, explanations included. Memory: about 100 bytes
+/// per node.
 #[derive(Debug, Default)]
 pub struct Reuse {
     kind: Option<Kind>,
@@ -65,7 +66,7 @@ struct Spent {
 }
 
 impl Reuse {
-    /// As [`schedule`](super::schedule()), with what is known from the previous pod.
+    /// Runs a [scheduling cycle](super::schedule()), reusing the previous pod's results.
     #[must_use]
     pub fn schedule(
         &mut self,
@@ -77,7 +78,7 @@ impl Reuse {
         self.schedule_observed(snapshot, pod, profile, rng, &mut ())
     }
 
-    /// As [`schedule`](Self::schedule); `observer` hears where the decision is.
+    /// Runs a [cached scheduling cycle](Self::schedule), and reports its progress to `observer`.
     #[must_use]
     pub fn schedule_observed(
         &mut self,
@@ -91,7 +92,7 @@ impl Reuse {
         decide(snapshot, pod, profile, rng, Some(self), &mut Watched::new(observer))
     }
 
-    /// Takes back a decision that nobody needs any more: the next one is made in its memory.
+    /// Recycles a decision that is no longer needed: the next one reuses its allocations.
     pub fn recycle(&mut self, mut decision: Decision) {
         self.spent.scores.append(&mut decision.scores);
         self.spent.scores.truncate(self.scores.len());

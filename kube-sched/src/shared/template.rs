@@ -19,21 +19,22 @@ use crate::terms::PodTerms;
 /// The annotations of an object.
 type Annotations = BTreeMap<String, String>;
 
-/// A pod's object without what is its own, and what decisions read of that, computed once.
+/// The part of a pod that equivalent pods share, with the scheduling inputs derived from it, computed once.
 ///
-/// Its own are its name, UID, version, generation, times and annotations, its node and its status. Nobody here asks for its managed fields and
-/// for the volume of API credentials, which admission names at random, so they are left out as well.
+/// It excludes the per-pod fields: name, UID, resourceVersion, generation, timestamps, annotations, node and status. It
+/// also omits `managedFields` and the ServiceAccount token volume, which admission names at random; the scheduler needs
+/// neither.
 #[derive(Clone, PartialEq)]
 pub struct PodTemplate {
     /// The rest of the metadata: namespace, labels, owners, finalizers.
     pub metadata: ObjectMeta,
-    /// The rest of the specification.
+    /// The rest of the spec.
     pub spec: Option<PodSpec>,
     /// The host ports it wants.
     pub host_ports: Vec<HostPort>,
     /// The images of its containers, with `:latest` added where there is no tag.
     pub images: Vec<Arc<str>>,
-    /// What it demands of the pods around it, if anything.
+    /// The pod's affinity terms and topology spread constraints, if any.
     pub terms: Option<PodTerms>,
 }
 

@@ -10,7 +10,8 @@ use super::{Snapshot, fresh_stamp};
 use crate::pod::PodInfo;
 use crate::terms::LabelQuery;
 
-/// A disruption budget, as preemption sees it.
+/// A PodDisruptionBudget (PDB), as used by preemption.
+#[doc(alias("PodDisruptionBudget", "PDB"))]
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Budget {
     query: Option<LabelQuery>,
@@ -20,7 +21,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Parses a budget. One without a selector, or with one that demands nothing, covers no pod.
+    /// Parses a PDB. One with a missing or empty selector covers no pod.
     #[must_use]
     pub fn parse(budget: &PodDisruptionBudget) -> Self {
         let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
@@ -43,7 +44,7 @@ impl Budget {
 pub(super) type Budgets = CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, Budget>>>;
 
 impl Snapshot {
-    /// Takes in a disruption budget.
+    /// Adds or replaces a PodDisruptionBudget.
     pub fn upsert_budget(&mut self, namespace: &str, name: &str, budget: Budget) {
         let mut budgets = self.budgets.remove(namespace).unwrap_or_default();
         Arc::make_mut(&mut budgets).insert(name.into(), budget);
@@ -51,7 +52,7 @@ impl Snapshot {
         self.budgets.insert(namespace.into(), budgets);
     }
 
-    /// Forgets a disruption budget.
+    /// Removes a PodDisruptionBudget.
     pub fn remove_budget(&mut self, namespace: &str, name: &str) {
         let Some(mut budgets) = self.budgets.remove(namespace) else { return };
         Arc::make_mut(&mut budgets).remove(name);

@@ -10,7 +10,8 @@ use super::map::CowMap;
 use super::{Devices, Snapshot};
 use crate::pod::PodInfo;
 
-/// A group of a workload's pods: `namespace/workload/group/replica`.
+/// The key of a Workload's pod group: `namespace/workload/group/replica`.
+#[doc(alias = "PodGroup")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GangKey(Arc<str>);
 
@@ -62,13 +63,13 @@ impl Gangs {
         self.workloads.get(key)
     }
 
-    /// How the pods of a workload's group are to be placed.
+    /// The scheduling policy of a Workload's pod group.
     #[must_use]
     pub fn policy<'a>(workload: &'a Workload, group: &str) -> Option<&'a PodGroupPolicy> {
         workload.spec.pod_groups.iter().find(|other| other.name == group).map(|group| &group.policy)
     }
 
-    /// Takes a pod in, wherever it is. Returns whether its group did not have it before.
+    /// Adds a pod to its group, assigned or not. Returns whether it is a new member.
     pub fn join(&mut self, pod: &PodInfo) -> bool {
         let Some(group) = GangKey::of(pod) else { return false };
         if self.groups.get(&*pod.key) == Some(&group) {
@@ -109,7 +110,7 @@ impl Gangs {
     }
 }
 
-/// What the gates in front of the queue may look at.
+/// The cluster state visible to PreEnqueue plugins.
 #[derive(Debug, Clone)]
 pub struct GateView {
     devices: Arc<Devices>,
@@ -126,7 +127,7 @@ impl Default for GateView {
 }
 
 impl GateView {
-    /// Devices and the claims for them.
+    /// The DRA state: devices and ResourceClaims.
     #[must_use]
     pub fn devices(&self) -> &Devices {
         &self.devices
@@ -146,12 +147,12 @@ impl Snapshot {
         &self.gangs
     }
 
-    /// Workloads and their pods, to change them. Forks keep what they have seen.
+    /// Mutable access to Workloads and their pods. Forks are unaffected.
     pub fn gangs_mut(&mut self) -> &mut Gangs {
         Arc::make_mut(&mut self.gangs)
     }
 
-    /// What gates may look at, as it is now; O(1).
+    /// The current state for PreEnqueue plugins; O(1).
     #[must_use]
     pub fn gate_view(&self) -> GateView {
         GateView { devices: Arc::clone(&self.devices), gangs: Arc::clone(&self.gangs) }

@@ -4,8 +4,8 @@
 //! shared in chunks and a write to a fork copies only the chunk it touches, so that what-if questions
 //! (preemption, autoscaling, drains) are asked on a fork that is thrown away afterwards.
 //!
-//! For affinity and spreading it counts pods by the domains of topologies as they come and go, so that a decision
-//! does not look at pods.
+//! For pod affinity and topology spread it keeps pod counts per topology domain, updated incrementally, so that a
+//! scheduling cycle does not iterate over pods.
 
 mod budgets;
 mod column;
@@ -59,7 +59,7 @@ pub use storage::{Claim, Storage, Volume, VolumePlan};
 pub(crate) use tallies::{Counts, Sums};
 pub use view::{LabelKey, LabelValue, NodeView};
 
-/// A node's place in a snapshot; valid until the node is removed.
+/// A node's index in a snapshot; valid until the node is removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct NodeId(pub(crate) u32);
 
@@ -72,7 +72,7 @@ impl NodeId {
 /// Amounts of resources beyond the common four, sorted by name.
 type ExtendedAmounts = Vec<(Arc<str>, i64)>;
 
-/// The state that decisions are taken on: nodes and the pods placed on them.
+/// The cluster state that scheduling reads: nodes and the pods assigned to them.
 #[derive(Clone, Default)]
 pub struct Snapshot {
     /// Slots of the nodes that exist, in no particular order.
@@ -177,7 +177,7 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    /// A copy that shares everything with this one until either changes; O(1).
+    /// A copy-on-write clone; O(1).
     #[must_use]
     pub fn fork(&self) -> Self {
         self.clone()
@@ -202,7 +202,7 @@ impl Snapshot {
         Some(self.view(id))
     }
 
-    /// The node with the given number.
+    /// The node with the given ID.
     #[must_use]
     pub fn view(&self, id: NodeId) -> NodeView<'_> {
         NodeView { snapshot: self, id }
@@ -213,7 +213,7 @@ impl Snapshot {
         self.view(self.order.at(position))
     }
 
-    /// The placed pod with the key `namespace/name`.
+    /// The assigned pod with the key `namespace/name`.
     #[must_use]
     pub fn pod(&self, key: &str) -> Option<&Arc<PodInfo>> {
         self.pods_by_key.get(key).map(|placement| &placement.pod)
@@ -230,13 +230,13 @@ impl Snapshot {
         self.pods_by_key.get(key).is_some_and(|placement| placement.assumed)
     }
 
-    /// The number of a label key, if a node has it.
+    /// The interned ID of a label key, if a node has it.
     #[must_use]
     pub fn label_key(&self, key: &str) -> Option<LabelKey> {
         self.label_keys.find(key).map(LabelKey)
     }
 
-    /// The number of a label value, if a node has it.
+    /// The interned ID of a label value, if a node has it.
     #[must_use]
     pub fn label_value(&self, value: &str) -> Option<LabelValue> {
         self.label_values.find(value).map(LabelValue)

@@ -16,7 +16,7 @@ pub(crate) enum Extent {
 }
 
 impl Snapshot {
-    /// Takes in what the API server says of a pod: places it where it is bound, or removes it if it is finished.
+    /// Applies a pod's state from the API server: adds it to the node it is bound to, or removes it if it is finished.
     ///
     /// A pod that is not bound changes nothing while it is assumed, and is forgotten otherwise.
     pub fn upsert_pod(&mut self, pod: Arc<PodInfo>) {
@@ -28,12 +28,14 @@ impl Snapshot {
         }
     }
 
-    /// Places a pod on a node before the API server has confirmed it.
+    /// Assumes a pod: adds it to a node before the API server has confirmed the binding.
+    #[doc(alias = "AssumePod")]
     pub fn assume(&mut self, pod: &PodInfo, node: &Arc<str>) {
         self.place(Arc::new(pod.bound_to(node)), Arc::clone(node), true);
     }
 
-    /// Takes an assumed pod back; does nothing once its binding is confirmed.
+    /// Forgets an assumed pod; does nothing once its binding is confirmed.
+    #[doc(alias = "ForgetPod")]
     pub fn forget(&mut self, key: &str) {
         if self.is_assumed(key) {
             self.remove_pod(key);
@@ -49,7 +51,7 @@ impl Snapshot {
         }
     }
 
-    /// Notes that preemption has made room for `pod` on `node`, so that pods of lower priority leave it alone.
+    /// Nominates `pod` to `node` after preemption, so that lower-priority pods do not take the freed resources.
     pub fn nominate(&mut self, pod: Arc<PodInfo>, node: Arc<str>) {
         self.withdraw_nomination(&pod.key);
         self.nominations += 1;

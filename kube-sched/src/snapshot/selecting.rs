@@ -13,13 +13,13 @@ use crate::terms::{HOSTNAME, Inclusion, LabelQuery, SpreadConstraint, TallyKey, 
 /// A kind of object that selects pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SelectingKind {
-    /// A service; concerns every pod it selects.
+    /// A Service; applies to every pod it selects.
     Service,
-    /// A replication controller; concerns the pods it controls, as all further kinds.
+    /// A ReplicationController; applies to the pods it controls.
     ReplicationController,
-    /// A replica set.
+    /// A ReplicaSet; applies to the pods it controls.
     ReplicaSet,
-    /// A stateful set.
+    /// A StatefulSet; applies to the pods it controls.
     StatefulSet,
 }
 
@@ -44,7 +44,8 @@ pub(super) struct Selecting {
 }
 
 impl Snapshot {
-    /// Takes in the selector of a service or workload. Pods that neither has any constraint of their own are spread by it.
+    /// Adds or replaces the selector of a Service or workload, which is used to spread pods that have no constraints of
+    /// their own.
     ///
     /// A service's selector is written as `matchLabels`.
     pub fn upsert_selecting(
@@ -66,7 +67,7 @@ impl Snapshot {
         }
     }
 
-    /// Forgets a service or workload.
+    /// Removes a service or workload.
     pub fn remove_selecting(&mut self, kind: SelectingKind, namespace: &str, name: &str) {
         let removed = if kind == SelectingKind::Service {
             let Some(mut services) = self.selecting.services.remove(namespace) else { return };

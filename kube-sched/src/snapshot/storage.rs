@@ -18,18 +18,19 @@ pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// A claim's or volume's class in the days before there was a field for it.
 const BETA_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
-/// A claim in parsed form.
+/// A parsed PersistentVolumeClaim (PVC).
+#[doc(alias("PersistentVolumeClaim", "PVC"))]
 #[derive(Clone)]
 pub struct Claim {
     /// `namespace/name`.
     pub key: Arc<str>,
-    /// The class it asks for; empty for none.
+    /// The requested StorageClass; empty for none.
     pub class: String,
-    /// The volume it names, which need not be bound to it yet.
+    /// The PV it names, which may not be bound to it yet.
     pub volume: Option<String>,
-    /// The node for which its volume is made, if one was chosen.
+    /// The node selected for provisioning, if any.
     pub selected_node: Option<String>,
-    /// Bytes.
+    /// The requested size in bytes.
     pub size: i64,
     /// The object itself.
     pub object: Arc<PersistentVolumeClaim>,
@@ -64,14 +65,14 @@ impl Claim {
         self.key.split_once('/').map_or("", |(_, name)| name)
     }
 
-    /// Whether the control plane has bound it for good.
+    /// Whether the control plane has completed its binding.
     #[must_use]
     pub fn is_bound(&self) -> bool {
         let annotations = self.object.metadata.annotations.as_ref();
         self.volume.is_some() && annotations.is_some_and(|all| all.contains_key(BIND_COMPLETED))
     }
 
-    /// Whether its volume is gone for ever.
+    /// Whether the PVC has lost its PV.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.object.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Lost")
@@ -84,16 +85,17 @@ impl Claim {
     }
 }
 
-/// A volume in parsed form.
+/// A parsed PersistentVolume (PV).
+#[doc(alias("PersistentVolume", "PV"))]
 #[derive(Clone)]
 pub struct Volume {
     /// Its name.
     pub name: Arc<str>,
-    /// Its class; empty for none.
+    /// Its StorageClass; empty for none.
     pub class: String,
-    /// Bytes.
+    /// Its capacity in bytes.
     pub capacity: i64,
-    /// The nodes that can reach it; `None` means all.
+    /// Its node affinity; `None` means all nodes.
     pub affinity: Option<NodeSelector>,
     /// The object itself.
     pub object: Arc<PersistentVolume>,
@@ -121,7 +123,7 @@ impl Volume {
         }
     }
 
-    /// The claim it is bound to or reserved for.
+    /// The PVC it is bound to or reserved for.
     #[must_use]
     pub fn claim(&self) -> Option<&ObjectReference> {
         self.object.spec.as_ref()?.claim_ref.as_ref()
@@ -135,12 +137,13 @@ impl Volume {
     }
 }
 
-/// What has to happen to a pod's claims once it has a node.
+/// The PVCs to bind or provision once a pod has a node.
+#[doc(alias = "PodVolumes")]
 #[derive(Debug, Clone, Default)]
 pub struct VolumePlan {
-    /// Claims and the volumes to bind them to.
+    /// PVCs and the PVs to bind them to.
     pub bindings: Vec<(Claim, Volume)>,
-    /// Claims for which volumes are to be made.
+    /// PVCs that need dynamic provisioning.
     pub provisions: Vec<Claim>,
 }
 
@@ -176,18 +179,18 @@ impl fmt::Debug for Storage {
 }
 
 impl Storage {
-    /// Adds or replaces a claim.
+    /// Adds or replaces a PVC.
     pub fn upsert_claim(&mut self, claim: PersistentVolumeClaim) {
         let claim = Claim::parse(Arc::new(claim));
         self.claims.insert(Arc::clone(&claim.key), claim);
     }
 
-    /// Removes the claim `namespace/name`.
+    /// Removes the PVC `namespace/name`.
     pub fn remove_claim(&mut self, key: &str) {
         self.claims.remove(key);
     }
 
-    /// Adds or replaces a volume.
+    /// Adds or replaces a PV.
     pub fn upsert_volume(&mut self, volume: PersistentVolume) {
         let volume = Volume::parse(Arc::new(volume));
         self.remove_volume(&volume.name.clone());
@@ -195,7 +198,7 @@ impl Storage {
         self.volumes.insert(Arc::clone(&volume.name), volume);
     }
 
-    /// Removes a volume.
+    /// Removes a PV.
     pub fn remove_volume(&mut self, name: &str) {
         let Some(volume) = self.volumes.remove(name) else { return };
         if let Some(names) = self.by_class.get_mut(&volume.class) {
@@ -206,83 +209,83 @@ impl Storage {
         }
     }
 
-    /// Adds or replaces a class.
+    /// Adds or replaces a StorageClass.
     pub fn upsert_class(&mut self, class: StorageClass) {
         self.classes.insert(class.metadata.name.clone().unwrap_or_default(), Arc::new(class));
     }
 
-    /// Removes a class.
+    /// Removes a StorageClass.
     pub fn remove_class(&mut self, name: &str) {
         self.classes.remove(name);
     }
 
-    /// Adds or replaces what CSI says about a node.
+    /// Adds or replaces a CSINode.
     pub fn upsert_csi_node(&mut self, node: CSINode) {
         self.csi_nodes.insert(node.metadata.name.clone().unwrap_or_default(), Arc::new(node));
     }
 
-    /// Removes what CSI says about a node.
+    /// Removes a CSINode.
     pub fn remove_csi_node(&mut self, name: &str) {
         self.csi_nodes.remove(name);
     }
 
-    /// Adds or replaces a driver.
+    /// Adds or replaces a CSIDriver.
     pub fn upsert_csi_driver(&mut self, driver: CSIDriver) {
         self.csi_drivers.insert(driver.metadata.name.clone().unwrap_or_default(), Arc::new(driver));
     }
 
-    /// Removes a driver.
+    /// Removes a CSIDriver.
     pub fn remove_csi_driver(&mut self, name: &str) {
         self.csi_drivers.remove(name);
     }
 
-    /// Adds or replaces a statement about free space.
+    /// Adds or replaces a CSIStorageCapacity.
     pub fn upsert_capacity(&mut self, capacity: CSIStorageCapacity) {
         let key = key(capacity.metadata.namespace.as_deref(), capacity.metadata.name.as_deref());
         self.capacities.insert(key, Arc::new(capacity));
     }
 
-    /// Removes the statement `namespace/name`.
+    /// Removes the CSIStorageCapacity `namespace/name`.
     pub fn remove_capacity(&mut self, key: &str) {
         self.capacities.remove(key);
     }
 
-    /// The claim `namespace/name`.
+    /// The PVC `namespace/name`.
     #[must_use]
     pub fn claim(&self, key: &str) -> Option<&Claim> {
         self.claims.get(key)
     }
 
-    /// A volume by its name.
+    /// The PV with this name.
     #[must_use]
     pub fn volume(&self, name: &str) -> Option<&Volume> {
         self.volumes.get(name)
     }
 
-    /// The volumes of a class, by name.
+    /// The PVs of a StorageClass, by name.
     pub fn volumes_of(&self, class: &str) -> impl Iterator<Item = &Volume> {
         self.by_class.get(class).into_iter().flatten().filter_map(|name| self.volumes.get(name))
     }
 
-    /// A class by its name.
+    /// The StorageClass with this name.
     #[must_use]
     pub fn class(&self, name: &str) -> Option<&StorageClass> {
         self.classes.get(name).map(|class| &**class)
     }
 
-    /// What CSI says about a node.
+    /// A node's CSINode.
     #[must_use]
     pub fn csi_node(&self, name: &str) -> Option<&CSINode> {
         self.csi_nodes.get(name).map(|node| &**node)
     }
 
-    /// A driver by its name.
+    /// The CSIDriver with this name.
     #[must_use]
     pub fn csi_driver(&self, name: &str) -> Option<&CSIDriver> {
         self.csi_drivers.get(name).map(|driver| &**driver)
     }
 
-    /// All statements about free space, in no particular order.
+    /// All CSIStorageCapacity objects, in no particular order.
     pub fn capacities(&self) -> impl Iterator<Item = &CSIStorageCapacity> {
         self.capacities.values().map(|capacity| &**capacity)
     }
@@ -293,7 +296,7 @@ impl Storage {
         self.plans.get(pod)
     }
 
-    /// Plans for the pod with this key: its volumes are taken from now on, and its claims have their node.
+    /// Sets the plan for the pod with this key: its PVs are assumed taken, and its PVCs have a selected node.
     pub fn set_plan(&mut self, pod: Arc<str>, node: &str, plan: VolumePlan) {
         for claim in &plan.provisions {
             if let Some(claim) = self.claims.get_mut(&claim.key) {
@@ -314,7 +317,7 @@ impl Storage {
         }
     }
 
-    /// Whether the volume is planned for a claim of some pod.
+    /// Whether the PV is planned for some pod's PVC.
     #[must_use]
     pub fn is_planned(&self, volume: &str) -> bool {
         let mut bindings = self.plans.values().flat_map(|plan| &plan.bindings);
@@ -329,7 +332,7 @@ impl Snapshot {
         &self.storage
     }
 
-    /// The storage objects, to change them. Forks keep what they have seen.
+    /// Mutable access to the storage objects. Forks are unaffected.
     pub fn storage_mut(&mut self) -> &mut Storage {
         Arc::make_mut(&mut self.storage)
     }

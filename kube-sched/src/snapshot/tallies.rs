@@ -320,7 +320,7 @@ impl Snapshot {
         pods.iter().for_each(|(node, pod, holds)| self.tally_pod(*node, pod, holds, 1));
     }
 
-    /// Takes in the labels of a namespace: selectors of namespaces see them.
+    /// Adds or replaces a namespace's labels, for matching namespace selectors.
     pub fn upsert_namespace(&mut self, name: &str, labels: BTreeMap<String, String>) {
         if self.namespaces.get(name).is_none_or(|known| **known != labels) {
             self.change_namespace(name, |snapshot| {
@@ -329,7 +329,7 @@ impl Snapshot {
         }
     }
 
-    /// Forgets a namespace.
+    /// Removes a namespace.
     pub fn remove_namespace(&mut self, name: &str) {
         if self.namespaces.get(name).is_some() {
             self.change_namespace(name, |snapshot| drop(snapshot.namespaces.remove(name)));

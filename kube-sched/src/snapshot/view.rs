@@ -7,11 +7,11 @@ use crate::node::NodeInfo;
 use crate::pod::{HostPort, PodInfo};
 use crate::resources::{Amounts, amount_of};
 
-/// The number of a label key in a snapshot.
+/// The interned ID of a label key in a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LabelKey(pub(crate) u32);
 
-/// The number of a label value in a snapshot.
+/// The interned ID of a label value in a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LabelValue(pub(crate) u32);
 
@@ -23,7 +23,7 @@ pub struct NodeView<'a> {
 }
 
 impl<'a> NodeView<'a> {
-    /// Its number.
+    /// The node's ID.
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.id
@@ -41,7 +41,7 @@ impl<'a> NodeView<'a> {
         self.info().map_or("", |info| &*info.name)
     }
 
-    /// What pods may use of it.
+    /// The node's allocatable resources.
     #[must_use]
     pub fn allocatable(&self) -> Amounts {
         self.snapshot.allocatable.at(self.id.index())
@@ -53,7 +53,7 @@ impl<'a> NodeView<'a> {
         self.snapshot.requested.at(self.id.index())
     }
 
-    /// What scoring assumes its pods use.
+    /// Its pods' requests with the non-zero defaults used for scoring.
     #[must_use]
     pub fn nonzero_requested(&self) -> Amounts {
         self.snapshot.nonzero.at(self.id.index())

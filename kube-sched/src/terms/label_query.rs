@@ -50,7 +50,8 @@ impl Requirement {
     }
 }
 
-/// A label selector in normal form: equal demands compare equal, whatever their order. The empty one matches everything.
+/// A normalized label selector: the same requirements compare equal in any order. The empty one matches everything.
+#[doc(alias = "LabelSelector")]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct LabelQuery(Vec<Requirement>);
 
@@ -111,7 +112,7 @@ impl LabelQuery {
         self.0.iter().all(|requirement| requirement.meets(labels))
     }
 
-    /// Whether it demands nothing and so matches everything.
+    /// Whether it has no requirements, and so matches everything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -1,4 +1,5 @@
-//! What a pod demands of the pods around it, in a form that a [`Snapshot`](crate::Snapshot) can count by.
+//! Pod affinity terms and topology spread constraints, in a form that a [`Snapshot`](crate::Snapshot) can keep counts
+//! for.
 
 mod label_query;
 mod pod_query;
@@ -9,7 +10,7 @@ pub use pod_query::{PodQuery, PodTerm};
 pub(crate) use pod_terms::spread_query;
 pub use pod_terms::{Inclusion, PodTerms, Role, SpreadConstraint, TallyKey, Term, WeightedTerm};
 
-/// The topology whose every domain is one node; no label can have this key.
+/// The topology key for which each node is its own domain; no label can have this key.
 pub const PER_NODE: &str = "";
 
 /// The label that names a node's host.

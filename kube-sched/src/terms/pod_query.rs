@@ -17,7 +17,8 @@ pub struct PodTerm {
 }
 
 impl PodTerm {
-    /// Whether a pod of `namespace` with `labels` is meant; `namespace_labels` is asked only when the name does not decide.
+    /// Whether a pod in `namespace` with `labels` matches; `namespace_labels` is called only when the name does not
+    /// decide.
     pub fn matches<'a>(
         &self,
         namespace: &str,
@@ -33,12 +34,12 @@ impl PodTerm {
     }
 }
 
-/// The pods that every one of some terms means.
+/// Selects the pods that match all of several terms.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PodQuery {
     /// The terms; a pod has to match all of them.
     pub terms: Vec<PodTerm>,
-    /// Whether pods that are being deleted are left out.
+    /// Whether terminating pods are excluded.
     pub only_staying: bool,
 }
 

@@ -13,11 +13,11 @@ use super::{LabelQuery, PER_NODE, PodQuery, PodTerm};
 pub enum Role {
     /// Pods that match the query.
     Matching,
-    /// Pods that refuse to run beside pods that match.
+    /// Pods with required anti-affinity to matching pods.
     Repelled,
-    /// Pods that must run beside pods that match.
+    /// Pods with required affinity to matching pods.
     Attracted,
-    /// The weights with which pods like to run beside pods that match; negative when they dislike it.
+    /// The weights of pods' preferred affinity to matching pods; negative for anti-affinity.
     Inclined,
 }
 
@@ -26,18 +26,19 @@ pub enum Role {
 pub struct TallyKey {
     /// The query.
     pub query: Arc<PodQuery>,
-    /// The node label, or [`PER_NODE`].
+    /// The topology key, or [`PER_NODE`].
     pub topology: Arc<str>,
     /// The relation.
     pub role: Role,
 }
 
-/// One affinity or anti-affinity term.
+/// One pod affinity or anti-affinity term.
+#[doc(alias = "PodAffinityTerm")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Term {
-    /// The pods it is about.
+    /// The pods it selects.
     pub query: Arc<PodQuery>,
-    /// The node label that says what "beside" means.
+    /// The topology key: the node label that defines co-location.
     pub topology: Arc<str>,
 }
 
@@ -49,7 +50,8 @@ impl Term {
     }
 }
 
-/// A preference.
+/// A preferred pod affinity or anti-affinity term.
+#[doc(alias = "WeightedPodAffinityTerm")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WeightedTerm {
     /// The term.
@@ -58,7 +60,8 @@ pub struct WeightedTerm {
     pub weight: i64,
 }
 
-/// Whether nodes that a pod cannot use count when its skew is computed.
+/// A node inclusion policy: whether nodes that a pod cannot use count when its skew is computed.
+#[doc(alias = "NodeInclusionPolicy")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Inclusion {
     /// Only nodes that the pod can use count.
@@ -68,19 +71,20 @@ pub enum Inclusion {
 }
 
 /// A topology spread constraint.
+#[doc(alias = "TopologySpreadConstraint")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpreadConstraint {
     /// The pods to spread.
     pub query: Arc<PodQuery>,
     /// Whether the pod that has the constraint is one of them.
     pub itself: bool,
-    /// The node label whose values are the domains.
+    /// The topology key: the node label whose values are the domains.
     pub topology: Arc<str>,
-    /// How much fuller than the emptiest a domain may be.
+    /// The maximum difference in matching pods between a domain and the emptiest one.
     pub max_skew: i64,
-    /// Whether a node that violates it is refused rather than disliked.
+    /// Whether a violation rejects the node (`DoNotSchedule`) rather than lowering its score.
     pub hard: bool,
-    /// With fewer domains than this the emptiest counts as empty.
+    /// With fewer domains than this, the global minimum is treated as zero.
     pub min_domains: i64,
     /// Whether nodes that the pod's node selector and affinity rule out count.
     pub node_affinity: Inclusion,
@@ -142,7 +146,7 @@ pub(crate) fn spread_query(namespace: &str, query: Option<LabelQuery>) -> Arc<Po
     Arc::new(PodQuery { terms: vec![term], only_staying: true })
 }
 
-/// What a pod demands of the pods around it.
+/// A pod's affinity and anti-affinity terms and topology spread constraints.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PodTerms {
     /// The pods that match all required affinity terms at once.

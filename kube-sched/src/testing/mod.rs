@@ -1,5 +1,5 @@
-//! Objects for tests and benchmarks: small ones, of which a test states what matters to it, and the workloads of upstream's
-//! scheduler_perf.
+//! Fixtures for tests and benchmarks: minimal objects in which a test overrides what it needs, and the workloads of
+//! upstream's scheduler_perf.
 
 mod objects;
 mod replay;

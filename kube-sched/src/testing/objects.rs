@@ -9,7 +9,7 @@ use crate::{Decision, NodeInfo, PodInfo};
 /// An object from JSON.
 ///
 /// # Panics
-/// If the value is no such object, with the reason.
+/// If the value is not such an object, with the reason.
 #[must_use]
 pub fn parse<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).expect("the test's object is well-formed")
@@ -30,7 +30,7 @@ pub fn merge(target: &mut Value, extra: Value) {
 /// A node of 8 cores, 8 GiB and 110 pods, changed by [merging](merge) in `extra`.
 ///
 /// # Panics
-/// If the result is no node.
+/// If the result is not a node.
 #[must_use]
 pub fn node(name: &str, extra: Value) -> NodeInfo {
     let allocatable = json!({"cpu": "8", "memory": "8Gi", "pods": "110"});
@@ -42,7 +42,7 @@ pub fn node(name: &str, extra: Value) -> NodeInfo {
 /// A pod of the namespace `ns` with one container, its name for a UID, changed by [merging](merge) in `extra`.
 ///
 /// # Panics
-/// If the result is no pod.
+/// If the result is not a pod.
 #[must_use]
 pub fn pod(name: &str, extra: Value) -> PodInfo {
     let mut pod = json!({"metadata": {"name": name, "namespace": "ns", "uid": name}, "spec": {"containers": [{"name": "c"}]}});
@@ -50,7 +50,7 @@ pub fn pod(name: &str, extra: Value) -> PodInfo {
     PodInfo::parse(parse::<Pod>(pod)).expect("the test's quantities are well-formed")
 }
 
-/// The chosen node, or the message up to what the remedies say.
+/// The chosen node, or the failure message without its PostFilter part.
 #[must_use]
 pub fn outcome(decision: &Decision) -> String {
     let message = decision.message();

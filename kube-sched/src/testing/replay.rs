@@ -20,9 +20,9 @@ pub struct Replay {
 pub struct Replayed {
     /// Pods that have a node.
     pub placed: usize,
-    /// Pairs of a pod and a node that was looked at.
+    /// The number of pod and node pairs evaluated.
     pub pairs: usize,
-    /// Pods that made room for others.
+    /// The number of preempted pods.
     pub victims: usize,
 }
 
@@ -30,7 +30,7 @@ impl Replay {
     /// Prepares a workload: its nodes, and its initial pods on one node after the other.
     ///
     /// # Errors
-    /// [`Error::Decode`] and [`Error::Quantity`] if an object makes no sense.
+    /// [`Error::Decode`] and [`Error::Quantity`] if an object is invalid.
     pub fn new(shape: &Shape) -> Result<Self, Error> {
         let mut cluster = Snapshot::new();
         for (name, labels) in shape.namespaces() {
@@ -49,7 +49,7 @@ impl Replay {
         Ok(Self { cluster, measured })
     }
 
-    /// The cluster before the pods come that are measured.
+    /// The cluster before the measured pods arrive.
     #[must_use]
     pub fn cluster(&self) -> &Snapshot {
         &self.cluster
@@ -61,7 +61,7 @@ impl Replay {
         &self.measured
     }
 
-    /// Places all pods, over their victims if need be; the same seed gives the same places.
+    /// Schedules all pods, preempting if necessary; the same seed gives the same placements.
     pub fn run(&self, profile: &Profile, seed: u64) -> Replayed {
         let mut run = Run {
             snapshot: self.cluster.fork(),

@@ -181,7 +181,7 @@ impl Shape {
     /// The nodes, from `node-0` on.
     ///
     /// # Errors
-    /// [`Error::Decode`] if one makes no sense.
+    /// [`Error::Decode`] if one is invalid.
     pub fn nodes(&self) -> Result<Vec<Node>, Error> {
         let node = |number: usize| {
             let resources = json!({"cpu": "4", "memory": "32Gi", "pods": "110"});
@@ -203,7 +203,7 @@ impl Shape {
     /// The pods that are there before the measurement; they fit, and preempt nobody.
     ///
     /// # Errors
-    /// [`Error::Decode`] if one makes no sense.
+    /// [`Error::Decode`] if one is invalid.
     pub fn initial(&self) -> Result<Vec<Pod>, Error> {
         self.initial.pods()
     }
@@ -211,7 +211,7 @@ impl Shape {
     /// The pods that are measured.
     ///
     /// # Errors
-    /// [`Error::Decode`] if one makes no sense.
+    /// [`Error::Decode`] if one is invalid.
     pub fn measured(&self) -> Result<Vec<Pod>, Error> {
         self.measured.pods()
     }

@@ -21,13 +21,14 @@ const DEFAULT_TIMEOUT: u64 = 10;
 /// The gates that may be given.
 const GATES: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
 
-/// What of the devices' interface is turned on that is off in Kubernetes v1.35.
+/// Dynamic resource allocation (DRA) feature gates that are off by default in Kubernetes v1.35.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct DeviceFeatures {
-    /// `DRADeviceTaints`: devices with taints are given to requests that tolerate them only. Default false: taints do not count.
+    /// `DRADeviceTaints`: tainted devices are allocated only to requests that tolerate them. Default false: taints are
+    /// ignored.
     pub device_taints: bool,
-    /// `DRAPartitionableDevices`: devices may share counters, and say each for itself from which nodes they can be reached.
-    /// Default false: such devices are not used.
+    /// `DRAPartitionableDevices`: devices may share counters and select their nodes individually. Default false: such
+    /// devices are not used.
     pub partitionable_devices: bool,
 }
 
@@ -39,11 +40,11 @@ struct Args {
 }
 
 impl DynamicResources {
-    /// A plugin with `DynamicResourcesArgs`: `filterTimeout`, zero for none, and, which upstream takes from the command
-    /// line, `featureGates` as in [`DeviceFeatures`].
+    /// Parses `DynamicResourcesArgs`: `filterTimeout` (zero for none), and `featureGates` as in [`DeviceFeatures`],
+    /// which upstream takes from the command line.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for fields and gates that do not exist and for negative times.
+    /// [`Error::PluginArgs`] for unknown fields or feature gates, and for negative durations.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let args: Args = decode(Self::NAME, args, &["filterTimeout", "featureGates"])?;
         let (mut plugin, mut complaints) = (Self::default(), Complaints::default());

@@ -26,11 +26,12 @@ pub use selector::{
 use crate::framework::Plugin;
 use selector::Selectors;
 
-/// Keeps pods with claims for devices on nodes from which devices can be reached that meet the claims, and allocates and reserves these before
-/// the pod is bound.
+/// Dynamic resource allocation (DRA): filters for nodes with access to devices that satisfy the pod's ResourceClaims,
+/// and allocates and reserves the claims before the pod is bound.
+#[doc(alias = "DRA")]
 #[derive(Debug, Clone)]
 pub struct DynamicResources {
-    /// What is turned on.
+    /// The enabled feature gates.
     pub features: DeviceFeatures,
     /// What an attempt may cost on all nodes together.
     budget: u64,
@@ -41,7 +42,7 @@ impl DynamicResources {
     /// The name in profiles.
     pub const NAME: &str = "DynamicResources";
 
-    /// Has selectors compiled by somebody else.
+    /// Uses a custom compiler for device selectors.
     #[must_use]
     pub fn with_selectors(mut self, compiler: Arc<dyn SelectorCompiler>) -> Self {
         self.selectors = Arc::new(Selectors::new(compiler));

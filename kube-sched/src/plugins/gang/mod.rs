@@ -24,8 +24,8 @@ use crate::snapshot::{GangKey, Gangs, GateView, Snapshot};
 /// How long the first of a gang's pods waits on its node for the others, as upstream.
 const TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
-/// Lets the pods of a group with a `gang` policy into the queue when `minCount` of them exist, and lets them be bound when
-/// so many have their nodes.
+/// Gang scheduling: enqueues the pods of a group with a `gang` policy once `minCount` of them exist, and permits
+/// binding once that many have a node.
 #[derive(Debug, Default)]
 pub struct GangScheduling {
     /// Until when each gang waits, of those that wait.

@@ -38,11 +38,11 @@ const MOST: &str = "MostAllocated";
 const RATIO: &str = "RequestedToCapacityRatio";
 
 impl NodeResourcesFit {
-    /// Reads `NodeResourcesFitArgs`.
+    /// Parses `NodeResourcesFitArgs`.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for fields that do not exist, names that are none, an unknown strategy, weights outside 1 to 100 and
-    /// shapes that are none.
+    /// [`Error::PluginArgs`] for unknown fields, invalid names, an unknown strategy, weights outside 1 to 100 and
+    /// invalid shapes.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let fields = &["ignoredResources", "ignoredResourceGroups", "scoringStrategy"];
         let Args { ignored_resources, ignored_resource_groups, scoring_strategy } =

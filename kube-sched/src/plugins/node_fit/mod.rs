@@ -14,14 +14,14 @@ use crate::framework::Plugin;
 pub(super) use strategy::{Measured, cpu_and_memory};
 pub use strategy::{ResourceWeight, ScoringStrategy};
 
-/// Refuses nodes without enough free resources, and scores the others by how full they would be.
+/// Rejects nodes without enough free resources, and scores the others by how full they would be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeResourcesFit {
-    /// Extended resources that somebody else looks after. Default: none.
+    /// Extended resources that the filter ignores. Default: none.
     pub ignored_resources: Vec<String>,
-    /// Groups of such resources: what their names have before the slash. Default: none.
+    /// Groups of extended resources to ignore, by the part of the name before the slash. Default: none.
     pub ignored_resource_groups: Vec<String>,
-    /// Which nodes are better. Default: those with more left.
+    /// The scoring strategy. Default: `LeastAllocated`.
     pub strategy: ScoringStrategy,
     /// The resources that are scored. Default: CPU and memory, the same weight each.
     pub resources: Vec<ResourceWeight>,

@@ -10,7 +10,7 @@ use crate::snapshot::NodeView;
 /// The best score in the shape of a [`ScoringStrategy::RequestedToCapacityRatio`].
 const MAX_SHAPE_SCORE: i64 = 10;
 
-/// A resource and how much it counts.
+/// A resource and its scoring weight.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ResourceWeight {
     /// The resource's name.
@@ -25,15 +25,16 @@ pub(crate) fn cpu_and_memory() -> Vec<ResourceWeight> {
     ["cpu", "memory"].map(|name| ResourceWeight { name: name.to_owned(), weight: 1 }).into()
 }
 
-/// Which nodes are better.
+/// How `NodeResourcesFit` scores nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum ScoringStrategy {
-    /// Those with more left.
+    /// Prefers nodes with more free resources.
     #[default]
     LeastAllocated,
-    /// Those with less left.
+    /// Prefers nodes with fewer free resources (bin packing).
     MostAllocated,
-    /// As a function of the used share says: points of percent and score, in rising order of percent, scores from 0 to 10.
+    /// Scores by a function of utilization, given as (percent, score) points in ascending order of percent, with scores
+    /// from 0 to 10.
     RequestedToCapacityRatio(Vec<(i64, i64)>),
 }
 

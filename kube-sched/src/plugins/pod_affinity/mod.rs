@@ -14,15 +14,15 @@ use crate::complaint::Complaints;
 use crate::framework::{Plugin, PluginArgs};
 use crate::plugins::args::{accept, decode};
 
-/// Refuses nodes that break required affinity and anti-affinity, of the pod and of those that run already; prefers nodes
-/// by the preferred terms of both.
+/// Rejects nodes that violate the required pod affinity or anti-affinity of the incoming pod or of existing pods;
+/// scores nodes by the preferred terms of both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct InterPodAffinity {
-    /// How much being required by a placed pod's affinity is worth in the score; unit: weight of a preferred term, 0 to 100.
-    /// Default 1.
+    /// The score weight of an existing pod's required affinity term that matches the incoming pod, on the scale of
+    /// preferred terms, 0 to 100. Default 1.
     pub hard_pod_affinity_weight: i64,
-    /// Whether placed pods' preferences are ignored for pods that have none themselves. Default: they count.
+    /// Whether existing pods' preferred terms are ignored for pods that have none themselves. Default false.
     pub ignore_preferred_terms_of_existing_pods: bool,
 }
 
@@ -36,10 +36,10 @@ impl InterPodAffinity {
     /// The plugin's name.
     pub const NAME: &str = "InterPodAffinity";
 
-    /// Reads `InterPodAffinityArgs`.
+    /// Parses `InterPodAffinityArgs`.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for fields that do not exist and a weight outside 0 to 100.
+    /// [`Error::PluginArgs`] for unknown fields and a weight outside 0 to 100.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let fields = &["hardPodAffinityWeight", "ignorePreferredTermsOfExistingPods"];
         let plugin: Self = decode(Self::NAME, args, fields)?;

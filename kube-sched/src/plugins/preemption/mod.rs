@@ -25,13 +25,13 @@ use candidate::Candidate;
 use dry_run::DryRun;
 use known::Known;
 
-/// Looks for a node on which removing pods of lower priority lets the pod fit, and for the removal that harms least:
-/// disruption budgets first, then priorities, then numbers, then ages.
+/// Finds a node on which preempting lower-priority pods lets the pod fit, and picks the least disruptive victims: by
+/// PodDisruptionBudget (PDB) violations first, then priority, number and start time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DefaultPreemption {
-    /// How many nodes are tried at least, in percent of all, 0 to 100. Default 10.
+    /// The minimum number of candidate nodes, as a percentage of all nodes, 0 to 100. Default 10.
     pub min_candidate_nodes_percentage: u8,
-    /// How many nodes are tried at least. Default 100.
+    /// The minimum number of candidate nodes. Default 100.
     pub min_candidate_nodes_absolute: u32,
 }
 
@@ -52,10 +52,10 @@ impl DefaultPreemption {
     /// The plugin's name.
     pub const NAME: &str = "DefaultPreemption";
 
-    /// Reads `DefaultPreemptionArgs`.
+    /// Parses `DefaultPreemptionArgs`.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for fields that do not exist, numbers out of range, and when both are zero.
+    /// [`Error::PluginArgs`] for unknown fields, numbers out of range, and when both are zero.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let fields = &["minCandidateNodesPercentage", "minCandidateNodesAbsolute"];
         let Args { min_candidate_nodes_percentage: percentage, min_candidate_nodes_absolute: absolute } =

@@ -19,7 +19,8 @@ use crate::framework::{Cycle, Plugin, PluginArgs};
 use crate::plugins::args::{accept, decode};
 use crate::terms::SpreadConstraint;
 
-/// Where the constraints come from of pods that have none themselves.
+/// The source of default topology spread constraints, for pods that have none.
+#[doc(alias = "PodTopologySpreadConstraintsDefaulting")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Defaulting {
     /// Pods of one service or workload are spread over hosts and zones, as a preference.
@@ -29,10 +30,11 @@ pub enum Defaulting {
     List,
 }
 
-/// Refuses nodes where a `DoNotSchedule` constraint would be violated, and prefers those where the others are met best.
+/// Rejects nodes where a `DoNotSchedule` constraint would be violated, and prefers those where the others are met best.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct PodTopologySpread {
-    /// Constraints of pods that have none and that a service or workload selects; without selectors of their own. Default: none.
+    /// Default constraints, without selectors, for pods that have none and that a Service or workload selects. Default:
+    /// none.
     pub default_constraints: Vec<TopologySpreadConstraint>,
     /// Whether these or the system's constraints are the default. Default: the system's.
     pub defaulting_type: Defaulting,
@@ -56,11 +58,11 @@ impl PodTopologySpread {
     /// The plugin's name.
     pub const NAME: &str = "PodTopologySpread";
 
-    /// Reads `PodTopologySpreadArgs`.
+    /// Parses `PodTopologySpreadArgs`.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for fields that do not exist, constraints that no pod could have or that have selectors, and
-    /// constraints that are listed though the system's apply.
+    /// [`Error::PluginArgs`] for unknown fields, constraints that are invalid or have selectors, and constraints listed
+    /// together with `System` defaulting.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let Args { default_constraints, defaulting_type } =
             decode(Self::NAME, args, &["defaultConstraints", "defaultingType"])?;

@@ -21,8 +21,8 @@ const CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
 const NO_SPACE: &str = "node(s) did not have enough free storage";
 const NO_VOLUME: &str = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
 
-/// Keeps pods with claims on nodes that can reach their volumes. Claims of classes that wait for their first pod get a
-/// volume that suits the node, or one is made for it, before the pod is bound.
+/// Filters for nodes that can access the volumes of the pod's PVCs. A PVC with a `WaitForFirstConsumer` StorageClass is
+/// bound to a PV that suits the node, or has one provisioned, before the pod is bound.
 #[derive(Debug, Clone)]
 pub struct VolumeBinding {
     pub(super) timeout: Duration,
@@ -39,7 +39,7 @@ impl VolumeBinding {
     /// The name in profiles.
     pub const NAME: &str = "VolumeBinding";
 
-    /// A plugin with `VolumeBindingArgs`: `bindTimeoutSeconds`. Shapes for scoring by capacity are refused, as upstream does
+    /// Parses `VolumeBindingArgs`: `bindTimeoutSeconds`. Shapes for capacity scoring are rejected, as upstream does
     /// without their feature gate.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use crate::snapshot::{NodeView, Snapshot, Storage};
 
 const EXCEEDED: &str = "node(s) exceed max volume count";
 
-/// Refuses nodes whose `CSINode` says that a driver can attach no more volumes.
+/// Rejects nodes on which a CSI driver has reached the volume attach limit in their `CSINode`.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeVolumeLimits;
 

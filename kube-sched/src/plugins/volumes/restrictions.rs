@@ -12,8 +12,7 @@ use crate::snapshot::NodeView;
 const IN_USE: &str = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
 const DISK_CONFLICT: &str = "node(s) had no available disk";
 
-/// Refuses a claim of mode `ReadWriteOncePod` to a second pod, and a disk that is mounted for writing to a second pod on
-/// its node.
+/// Prevents a second pod from using a `ReadWriteOncePod` PVC, or a disk that is mounted read-write on the same node.
 #[derive(Debug, Clone, Copy)]
 pub struct VolumeRestrictions;
 

@@ -15,7 +15,7 @@ const LABELS: [(&str, &str); 2] = [
     ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region"),
 ];
 
-/// Refuses nodes outside the zone or region that a bound volume is labelled with.
+/// Rejects nodes outside the zone or region that a bound PV is labelled with.
 #[derive(Debug, Clone, Copy)]
 pub struct VolumeZone;
 

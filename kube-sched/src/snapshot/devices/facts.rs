@@ -7,7 +7,7 @@ use k8s_openapi::api::resource::v1::{Device, DeviceAttribute};
 
 use crate::resources::nano_value;
 
-/// What selectors can see of a device.
+/// A device's driver, attributes and capacities, as visible to CEL selectors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceFacts {
     /// The driver it belongs to.
@@ -18,29 +18,30 @@ pub struct DeviceFacts {
     pub capacity: Facts,
 }
 
-/// Facts by domain and identifier. Those that name no domain belong to the driver's.
+/// Attributes or capacities by domain and identifier. Unqualified names belong to the driver's domain.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Facts(Vec<(Arc<str>, Arc<str>, Fact)>);
 
-/// An attribute or a capacity.
+/// The value of a device attribute or capacity.
+#[doc(alias = "DeviceAttribute")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fact {
-    /// Yes or no.
+    /// A boolean.
     Bool(bool),
-    /// A number.
+    /// An integer.
     Int(i64),
-    /// A text.
+    /// A string.
     Text(Arc<str>),
     /// A semantic version, which may be malformed.
     Version(Arc<str>),
-    /// An amount in thousand-millionths.
+    /// A quantity, in billionths.
     Quantity(i128),
-    /// Of a type that is not known, or a malformed amount.
+    /// A value of unknown type, or a malformed quantity.
     Unknown,
 }
 
 impl DeviceFacts {
-    /// What is known of a driver's device.
+    /// Parses the attributes and capacities of a driver's device.
     #[must_use]
     pub fn parse(driver: &Arc<str>, device: &Device) -> Self {
         let attributes =
@@ -86,7 +87,7 @@ impl Facts {
         Self(qualified)
     }
 
-    /// The fact of this name.
+    /// The attribute or capacity with this name.
     #[must_use]
     pub fn find(&self, domain: &str, id: &str) -> Option<&Fact> {
         self.0.iter().find(|(d, i, _)| **i == *id && **d == *domain).map(|(.., fact)| fact)

@@ -66,13 +66,13 @@ fn device_id(result: &DeviceRequestAllocationResult) -> DeviceId {
 }
 
 impl Snapshot {
-    /// Devices and the claims for them.
+    /// The DRA state: devices and ResourceClaims.
     #[must_use]
     pub fn devices(&self) -> &Devices {
         &self.devices
     }
 
-    /// Devices and the claims for them, to change them. Forks keep what they have seen.
+    /// Mutable access to devices and ResourceClaims. Forks are unaffected.
     pub fn devices_mut(&mut self) -> &mut Devices {
         Arc::make_mut(&mut self.devices)
     }

@@ -6,21 +6,21 @@ use k8s_openapi::api::resource::v1::{AllocationResult, ResourceClaim};
 
 use super::DeviceId;
 
-/// What has to happen to a pod's claims for devices before it is bound.
+/// The ResourceClaims to allocate and reserve before a pod is bound.
 #[derive(Debug, Clone, Default)]
 pub struct DevicePlan {
     /// The claims that are not reserved for the pod yet.
     pub claims: Vec<PlannedClaim>,
 }
 
-/// A claim that is to be reserved for a pod.
+/// A ResourceClaim that is to be reserved for a pod.
 #[derive(Debug, Clone)]
 pub struct PlannedClaim {
     /// The claim as it was when its node was chosen.
     pub claim: Arc<ResourceClaim>,
-    /// The devices for it, if it has none yet.
+    /// The allocation to write, if the claim is not allocated yet.
     pub allocation: Option<AllocationResult>,
-    /// The version of the claim in which the allocation was written; set by whoever writes it.
+    /// The claim's resourceVersion after the allocation was written; set by the writer.
     pub written: Arc<OnceLock<String>>,
 }
 

@@ -14,7 +14,7 @@ use crate::node::NodeInfo;
 use crate::resources::nano_value;
 use crate::selector::term_matches;
 
-/// A pool's name, which is the driver's own business.
+/// Identifies a resource pool: pool names are scoped to their driver.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PoolId {
     /// The driver.
@@ -29,18 +29,18 @@ impl fmt::Display for PoolId {
     }
 }
 
-/// From which nodes devices can be reached.
+/// The nodes that can access a device.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reachable {
-    /// From this one.
+    /// Only this node.
     Node(Arc<str>),
-    /// From those that match.
+    /// The nodes that match this selector.
     Selector(Arc<NodeSelector>),
-    /// From all.
+    /// All nodes.
     Everywhere,
-    /// Each device says it for itself.
+    /// Each device has its own node selection.
     PerDevice,
-    /// In a way that is not known; from none.
+    /// An unknown kind of node selection; no node has access.
     Unknown,
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn selects(selector: &NodeSelector, node: &NodeInfo) -> bool {
     selector.node_selector_terms.iter().any(|term| term_matches(term, &node.name, &node.labels))
 }
 
-/// Counters by the names of their set and their own, in thousand-millionths.
+/// Shared counters by counter set and name, in billionths.
 pub type Counters = BTreeMap<(Arc<str>, Arc<str>), i128>;
 
 /// A device in parsed form.
@@ -81,13 +81,13 @@ pub struct Device {
     pub name: Arc<str>,
     /// What selectors see of it.
     pub facts: DeviceFacts,
-    /// From where it can be reached, if its slice leaves that to it.
+    /// The nodes that can access it, if its ResourceSlice uses per-device node selection.
     pub reachable: Reachable,
     /// Its taints.
     pub taints: Vec<DeviceTaint>,
-    /// What using it takes from its pool's counters.
+    /// The shared counters that it consumes.
     pub consumes: Counters,
-    /// Whether it has to be made ready after its allocation.
+    /// Whether it has binding conditions, which must be met after allocation.
     pub has_binding_conditions: bool,
 }
 
@@ -120,7 +120,8 @@ fn amount(text: &str) -> i128 {
     nano_value(text).unwrap_or_default()
 }
 
-/// A slice of a pool in parsed form.
+/// A parsed ResourceSlice.
+#[doc(alias = "ResourceSlice")]
 #[derive(Debug, Clone, PartialEq)]
 pub struct Slice {
     /// Its name.
@@ -140,7 +141,7 @@ pub struct Slice {
 }
 
 impl Slice {
-    /// Parses a slice.
+    /// Parses a ResourceSlice.
     #[must_use]
     pub fn parse(slice: &ResourceSlice) -> Self {
         let spec = &slice.spec;
@@ -188,7 +189,7 @@ impl Pool {
         self.complete
     }
 
-    /// Why nothing may be taken from it, if so.
+    /// Why the pool is invalid and cannot be allocated from, if so.
     #[must_use]
     pub fn fault(&self) -> Option<&str> {
         self.fault.as_deref()

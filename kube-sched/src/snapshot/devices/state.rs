@@ -18,7 +18,7 @@ type Holders = BTreeMap<Arc<str>, u32>;
 /// How many slices of each pool there are.
 type SliceCounts = BTreeMap<PoolId, usize>;
 
-/// Devices, claims and classes. A snapshot without any decides as if there were no devices.
+/// The DRA state: ResourceSlices, ResourceClaims and DeviceClasses. An empty one behaves as a cluster without devices.
 #[derive(Clone, Default)]
 pub struct Devices {
     claims: CowMap<Arc<str>, Arc<ResourceClaim>>,
@@ -65,7 +65,7 @@ pub(crate) struct ClaimChange {
 }
 
 impl Devices {
-    /// Adds or replaces a claim.
+    /// Adds or replaces a ResourceClaim.
     pub fn upsert_claim(&mut self, claim: ResourceClaim) {
         self.take_in_claim(claim);
     }
@@ -90,7 +90,7 @@ impl Devices {
         }
     }
 
-    /// Removes the claim `namespace/name`.
+    /// Removes the ResourceClaim `namespace/name`.
     pub fn remove_claim(&mut self, key: &str) {
         self.settle(key);
         if let Some(claim) = self.claims.remove(key) {
@@ -99,17 +99,17 @@ impl Devices {
         }
     }
 
-    /// Adds or replaces a class.
+    /// Adds or replaces a DeviceClass.
     pub fn upsert_class(&mut self, class: DeviceClass) {
         self.classes.insert(class.metadata.name.as_deref().unwrap_or_default().into(), Arc::new(class));
     }
 
-    /// Removes a class.
+    /// Removes a DeviceClass.
     pub fn remove_class(&mut self, name: &str) {
         self.classes.remove(name);
     }
 
-    /// Adds or replaces a slice of a pool.
+    /// Adds or replaces a ResourceSlice.
     pub fn upsert_slice(&mut self, slice: &ResourceSlice) {
         let slice = Arc::new(Slice::parse(slice));
         self.remove_slice(&slice.name.clone());
@@ -121,7 +121,7 @@ impl Devices {
         self.index(&slice, 1);
     }
 
-    /// Removes a slice.
+    /// Removes a ResourceSlice.
     pub fn remove_slice(&mut self, name: &str) {
         let Some(id) = self.slices.remove(name) else { return };
         let Some(mut pool) = self.pools.remove(&id) else { return };
@@ -150,13 +150,13 @@ impl Devices {
         }
     }
 
-    /// The claim `namespace/name`.
+    /// The ResourceClaim `namespace/name`.
     #[must_use]
     pub fn claim(&self, key: &str) -> Option<&Arc<ResourceClaim>> {
         self.claims.get(key)
     }
 
-    /// A class by its name.
+    /// The DeviceClass with this name.
     #[must_use]
     pub fn class(&self, name: &str) -> Option<&Arc<DeviceClass>> {
         self.classes.get(name)
@@ -170,12 +170,12 @@ impl Devices {
         ids.filter_map(|id| Some((id, self.pools.get(id)?)))
     }
 
-    /// The devices of a pool that claims have or are about to get, each with the number of its claims.
+    /// A pool's allocated or about-to-be-allocated devices, each with its number of claims.
     pub fn taken_of(&self, pool: &PoolId) -> Option<&BTreeMap<Arc<str>, u32>> {
         self.taken.get(pool).map(|holders| &**holders)
     }
 
-    /// Whether devices were chosen for the claim `namespace/name` that its status does not say yet.
+    /// Whether the ResourceClaim `namespace/name` has a pending allocation that is not in its status yet.
     #[must_use]
     pub fn is_pending(&self, claim: &str) -> bool {
         self.counts.pending > 0 && self.pending.get(claim).is_some()
@@ -202,7 +202,8 @@ impl Devices {
         self.plans.insert(Arc::clone(pod), Arc::new(plan));
     }
 
-    /// Forgets a plan, whether or not it was carried out. Devices stay taken whose allocation has been written and not been seen yet.
+    /// Drops a plan, whether or not it was executed. Devices whose allocation was written but not yet observed stay
+    /// allocated.
     pub fn drop_plan(&mut self, pod: &str) {
         let Some(plan) = self.plans.remove(pod) else { return };
         for planned in &plan.claims {

@@ -19,31 +19,31 @@ use crate::snapshot::DeviceFacts;
 
 /// Longest expression, in bytes, as upstream.
 pub const MAX_SELECTOR_LENGTH: usize = 10 * 1024;
-/// What evaluating an expression for one device may cost, as upstream; a step or ten bytes of text cost one.
+/// The CEL cost limit of one expression for one device, as upstream; a step or ten bytes of text cost one.
 pub const MAX_SELECTOR_COST: u64 = kube_api_cel::MAX_COST;
 /// Expressions that are kept compiled. A cluster has a handful.
 const MAX_KEPT: usize = 256;
 
-/// A compiled selector.
+/// A compiled CEL device selector.
 pub trait DeviceSelector: Debug + Send + Sync {
-    /// Whether a device suits. Takes what that cost from `budget`, which may be used up by it and ends the evaluation then; no
-    /// evaluation takes more than [`MAX_SELECTOR_COST`]. Must depend on nothing but the device.
+    /// Whether a device matches. Subtracts the cost from `budget`, and stops evaluating if that is exhausted; no
+    /// evaluation costs more than [`MAX_SELECTOR_COST`]. Must depend only on the device.
     ///
     /// # Errors
-    /// The reason, in CEL's words, when the expression makes no sense for the device or costs too much.
+    /// The CEL error message, when evaluation fails for the device or exceeds the cost limit.
     fn matches(&self, device: &DeviceFacts, budget: &mut u64) -> Result<bool, String>;
 }
 
-/// Makes selectors of expressions.
+/// Compiles CEL expressions into device selectors.
 pub trait SelectorCompiler: Debug + Send + Sync {
     /// Compiles an expression of [`MAX_SELECTOR_LENGTH`] bytes at most.
     ///
     /// # Errors
-    /// The reason, in CEL's words, when it is not well-formed.
+    /// The CEL error message, when the expression is malformed.
     fn compile(&self, expression: &str) -> Result<Arc<dyn DeviceSelector>, String>;
 }
 
-/// The built-in implementation.
+/// The built-in CEL compiler for device selectors.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct BuiltinSelectors;
 
