@@ -45,19 +45,20 @@ impl<K> Change<K> {
     }
 }
 
-/// Maps an object to the words it is found under.
+/// Maps an object to its index keys.
 pub type IndexFn<K> = fn(&K) -> Vec<String>;
 
 /// A shared cache of every object of one kind. Cheap to clone; each object is decoded once and shared.
 ///
-/// **Own writes are visible at once.** Whoever writes puts the server's answer into the cache
-/// ([`Informer::absorb`], [`Informer::absorb_deleted`]), unless the watch has already passed that revision. A
-/// controller therefore never sees a cache older than its own last action, which is what client-go's
-/// "expectations" approximate by counting.
+/// **Read-your-writes.** A writer puts the API server's response into the cache ([`Informer::absorb`],
+/// [`Informer::absorb_deleted`]), unless the watch has already passed that revision. A controller therefore never sees
+/// a cache older than its own last action, which client-go's "expectations" approximate by counting.
 ///
-/// **What cannot be read is not gone.** An object whose newest version makes no sense stays as it was before, until it makes sense again or
-/// is deleted; its old resource version keeps anybody from writing it back. One that never made sense is absent, so that who takes the
-/// absence of an object for its end has to ask [`Informer::unreadable`] too.
+/// **Undecodable objects are not deleted.** If an object's latest version cannot be decoded, the previous one stays
+/// cached until it can be decoded again or is deleted; its stale resource version prevents writing it back. An object
+/// that could never be decoded is absent, so code that treats absence as deletion must also check
+/// [`Informer::unreadable`].
+#[doc(alias("SharedInformer", "reflector", "Store"))]
 pub struct Informer<K> {
     cache: Arc<Cache>,
     kind: PhantomData<K>,
@@ -104,12 +105,12 @@ impl<K: Cached> Informer<K> {
         self.cache.state.read().within(namespace).next().is_none()
     }
 
-    /// Every object under a word of an index added by [`Informer::index`], ordered by key.
+    /// Every object with this index key in an index added by [`Informer::index`], ordered by key.
     pub fn by_index(&self, index: &str, word: &str) -> Vec<Arc<K>> {
         Self::all(self.cache.state.read().indexed(index, word))
     }
 
-    /// The objects that exist and whose newest version could not be read, ordered by key.
+    /// The existing objects whose latest version could not be decoded, ordered by key.
     pub fn unreadable(&self) -> Vec<Arc<Unreadable>> {
         self.cache.state.read().unreadable.values().cloned().collect()
     }
@@ -121,6 +122,7 @@ impl<K: Cached> Informer<K> {
     }
 
     /// Calls `handler` for every change from now on. It must be quick: it runs on the watch.
+    #[doc(alias = "add_event_handler")]
     pub fn on_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
         let version = |object: &Option<Arc<dyn Object>>| object.clone().and_then(typed);
         self.cache.handlers.write().push(Box::new(move |change| {
@@ -128,33 +130,35 @@ impl<K: Cached> Informer<K> {
         }));
     }
 
-    /// Calls `handler` for every object whose newest version cannot be read, and once more, with `true`, when it is gone. It may hear of one
-    /// that has not changed. It must be quick: it runs on the watch.
+    /// Calls `handler` for every object whose latest version cannot be decoded, and again, with `true`, when it is
+    /// deleted. It may be called for an unchanged object. It must be quick: it runs on the watch.
     pub fn on_unreadable(&self, handler: impl Fn(&Unreadable, bool) + Send + Sync + 'static) {
         self.cache.odd_handlers.write().push(Box::new(handler));
     }
 
-    /// Whether the first full list has arrived.
+    /// Whether the cache has synced its initial list.
+    #[doc(alias = "has_synced")]
     pub fn is_synced(&self) -> bool {
         self.cache.is_synced()
     }
 
-    /// Waits for the first full list.
+    /// Waits for the cache to sync its initial list.
+    #[doc(alias = "wait_for_cache_sync")]
     pub async fn synced(&self) {
         self.cache.until(|progress| *progress == Progress::Synced).await;
     }
 
-    /// Whether there has been no list yet because the server does not have the kind.
+    /// Whether the cache has not synced because the API server does not serve the kind.
     pub fn is_absent(&self) -> bool {
         *self.cache.progress.borrow() == Progress::Absent
     }
 
-    /// Waits for the first full list, or until it is known that the server does not have the kind.
+    /// Waits until the cache has synced, or the API server is known not to serve the kind.
     pub async fn settled(&self) {
         self.cache.until(|progress| *progress != Progress::Waiting).await;
     }
 
-    /// Calls every handler with every object, as if each had just changed.
+    /// Resyncs the informer: calls every handler with every cached object, as if each had just changed.
     pub fn resync(&self) {
         self.cache.resync();
     }
@@ -166,42 +170,44 @@ impl<K: Cached> Informer<K> {
 
 /// Feeding the cache.
 impl<K: Cached> Informer<K> {
-    /// Keeps the cache equal to what a source tells. It has no end; drop it to stop.
+    /// Lists and watches `source` to keep the cache in sync. Never returns; drop the future to stop.
     pub async fn follow(&self, source: Source, read: fn(&RawValue) -> Result<K, ReadError>) {
         self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(serde_json::from_str(text)?)?)))).await;
     }
 
-    /// The same for a reader that finds out itself whether a text is JSON, which saves a pass over it.
+    /// Keeps the cache in sync like [`Self::follow`], with a decoder that validates the JSON itself, which saves a
+    /// pass.
     pub async fn follow_text(&self, source: Source, read: fn(&str) -> Result<K, ReadError>) {
         self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(text)?)))).await;
     }
 
-    /// Takes a full list as of a revision: everything not in it is gone.
+    /// Replaces the cache with a full list at a revision; objects not in it are removed.
     pub fn replace(&self, items: Vec<K>, revision: u64) {
         self.cache.take_list(items.into_iter().map(|item| Arc::new(item) as _).collect(), &[], revision);
     }
 
-    /// Takes an added or modified object from the watch.
+    /// Applies an added or modified object from the watch.
     pub fn apply(&self, object: K) {
         self.cache.apply(Arc::new(object));
     }
 
-    /// Takes a deletion from the watch.
+    /// Applies a deletion from the watch.
     pub fn remove(&self, object: &K) {
         self.cache.remove(object.meta());
     }
 
-    /// Takes note that the watch has passed a revision.
+    /// Records that the watch has passed a revision, as with a bookmark.
     pub fn progress(&self, revision: u64) {
         self.cache.progress(revision);
     }
 
-    /// Takes the server's answer to a create, update or patch of ours.
+    /// Caches the API server's response to our own create, update or patch.
     pub fn absorb(&self, object: K) {
         self.cache.absorb(Arc::new(object));
     }
 
-    /// The same for an answer that is read only if the watch has not brought it. One that makes no sense is left to the watch.
+    /// Caches the JSON response to our own write, decoding it only if the watch has not delivered it yet. An
+    /// undecodable response is left to the watch.
     pub fn absorb_text(&self, text: &str, read: fn(&str) -> Result<K, ReadError>) {
         let is_news = state::revision(Some(&Head::of(text).version)) > self.cache.state.read().revision;
         if is_news && let Ok(object) = read(text) {
@@ -209,7 +215,7 @@ impl<K: Cached> Informer<K> {
         }
     }
 
-    /// Takes the server's confirmation that an object is gone.
+    /// Applies the API server's confirmation that an object was deleted.
     pub fn absorb_deleted(&self, key: &Key, uid: &str) {
         self.cache.absorb_deleted(key, uid);
     }

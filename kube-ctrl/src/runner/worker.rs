@@ -23,9 +23,9 @@ const SHORT: Duration = Duration::from_micros(200);
 /// How long one observation and its actions may take before the key is given up for now.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// One controller with what it needs to run.
+/// A controller with its work queue and executor.
 ///
-/// Several tasks may run the same worker: a key is with one of them at a time.
+/// Several tasks may run the same worker: only one of them processes a given key at a time.
 pub struct Worker<R> {
     driver: Arc<Driver>,
     controller: PhantomData<R>,
@@ -45,7 +45,7 @@ impl<R: Reconcile> Worker<R> {
         Self { driver: Arc::new(driver), controller: PhantomData }
     }
 
-    /// Works on keys until the queue closes, or until `shutdown` in the middle of one.
+    /// Reconciles keys until the queue closes or until `shutdown`, which interrupts the current key.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         self.driver.clone().run(shutdown).await;
     }
@@ -117,7 +117,7 @@ impl Driver {
             }
             Err(Error::Terminating(_)) => self.queue.forget(key),
             Err(error) => {
-                tracing::debug!(controller = self.controller.name(), %key, %error, "will retry");
+                tracing::debug!(controller = self.controller.name(), %key, %error, "reconcile failed, requeueing");
                 self.queue.add_rate_limited(key.clone());
             }
         }

@@ -33,13 +33,14 @@ pub(super) const UNSCHEDULABLE: &str = "Unschedulable";
 /// How long bindings and reports may take to finish after the end.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// A scheduler for a cluster: watches its nodes and pods and binds those that wait.
+/// A cluster's scheduler: watches nodes and pods, and binds pending pods.
 ///
-/// It also lists and watches what has a say in where pods go: storage, devices, namespaces, disruption budgets, services and
-/// the workloads that own pods. Kinds that the server does not have count as empty, kinds that it withholds are waited for. An object that
-/// cannot be read is named in a warning and counts as it was before; one that never could be read counts as not there.
+/// It also lists and watches the other inputs to scheduling: storage and DRA objects, namespaces, PodDisruptionBudgets
+/// (PDBs), Services and the workloads that own pods. Kinds that the server does not serve count as empty; it waits for
+/// kinds that the server withholds. An object that fails to decode is logged as a warning and keeps its previous state;
+/// one that has never been decoded counts as absent.
 ///
-/// Only one may be active for a `schedulerName`; electing it is the caller's concern.
+/// Only one may be active per `schedulerName`; leader election is left to the caller.
 #[derive(Debug)]
 pub struct Scheduler {
     client: ClientHandle,
@@ -58,7 +59,7 @@ struct Bound {
 }
 
 impl Scheduler {
-    /// A scheduler that speaks to the cluster through `client`.
+    /// Creates a scheduler that accesses the cluster through `client`.
     ///
     /// # Errors
     /// [`Error::Config`] when the configuration is not valid.
@@ -67,14 +68,14 @@ impl Scheduler {
         Ok(Self { client: ClientHandle(client), config, ready: watch::Sender::new(false) })
     }
 
-    /// Turns true when everything watched is known and scheduling begins.
+    /// Becomes true once all caches have synced and scheduling begins.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
 
-    /// Schedules until `shutdown` fires, then lets bindings under way finish. Failing requests are retried without end,
-    /// so a missing API server is waited for.
+    /// Schedules until `shutdown` fires, then lets in-flight bindings finish. Failed requests are retried indefinitely,
+    /// so it waits for an unavailable API server.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
         // An async function's code belongs to whoever polls it: boxed here, it is compiled in this crate, once.
         Box::pin(self.schedule(shutdown))
@@ -96,7 +97,7 @@ impl Scheduler {
         let mut run = Loop::new(&self, reports, outbox);
         shutdown.run_until_cancelled(run.run()).await;
         if timeout(GRACE, run.finish()).await.is_err() || timeout(GRACE, &mut reporting).await.is_err() {
-            tracing::warn!("stopped before everything was written");
+            tracing::warn!("scheduler shutdown timed out with API writes pending");
             abort.cancel();
         }
     }
@@ -320,7 +321,7 @@ impl<'a> Loop<'a> {
         let Bound { queued, node, profile, started, result } = match bound {
             Ok(bound) => bound,
             // Panics are caught where they happen, and nothing aborts the task.
-            Err(error) => return tracing::error!(%error, "a binding was lost"),
+            Err(error) => return tracing::error!(%error, "pod binding task failed"),
         };
         let pod = Arc::clone(&queued.pod);
         let error = result.as_ref().err().map(|failure| &failure.error);
@@ -337,10 +338,10 @@ impl<'a> Loop<'a> {
         match result {
             Ok(()) => self.report(Report::Scheduled { pod, node }),
             Err(Failure { error: Error::Gone(_), .. }) => {
-                tracing::debug!(pod = %pod.key, "gone before it was bound");
+                tracing::debug!(pod = %pod.key, "pod deleted before binding");
             }
             Err(Failure { error, reason, message }) => {
-                tracing::warn!(pod = %pod.key, %node, %error, "binding failed");
+                tracing::warn!(pod = %pod.key, %node, %error, "pod binding failed");
                 self.refused(pod, reason, message, Nomination::Keep);
             }
         }
@@ -349,7 +350,7 @@ impl<'a> Loop<'a> {
     /// Hands an event over without waiting.
     fn report(&self, report: Report) {
         if self.reports.try_send((report, Instant::now())).is_err() {
-            tracing::debug!("too many events, dropping one");
+            tracing::debug!("event queue full, dropping scheduling event");
         }
     }
 
