@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::commit::Decided;
 use super::shape::address;
 use super::{Form, Proposal, Registry, Subject, Written};
-use crate::policy::admission::{Operation, Review};
+use crate::policy::admission::Operation;
 
 /// How often another name is tried when a generated one is taken.
 const NAME_ATTEMPTS: usize = 8;

@@ -15,7 +15,7 @@ use super::commit::Decided;
 use super::graceful::{Fate, decide, orphans_unasked};
 use super::update::ATTEMPTS;
 use super::{Registry, Subject, Written};
-use crate::policy::admission::{Operation, Review};
+use crate::policy::admission::Operation;
 
 /// How many objects of a collection are deleted at the same time, so that they share the store's syncs.
 const AT_ONCE: usize = 32;

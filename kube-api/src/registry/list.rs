@@ -7,7 +7,6 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::pieces::List;
 use kube_api_storage::body::Body;
-use kube_api_storage::cache;
 use kube_api_storage::cache::{Entry, Filter};
 use kube_api_storage::keys;
 use kube_api_storage::request::{ListOptions, VersionMatch};

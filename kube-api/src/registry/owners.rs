@@ -1,8 +1,7 @@
 //! Who owns the fields of what is written.
 
-use kube_api_kinds::apply::{Changes, Compared, Live, Operation, Owners, Scope, Writer, created, updated};
+use kube_api_kinds::apply::{Changes, Compared, Operation, Owners, Scope, Writer, created, updated};
 use kube_api_kinds::kinds::{Kind, Part};
-use kube_api_schema::error::Result;
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 

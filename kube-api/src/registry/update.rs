@@ -12,7 +12,7 @@ use super::commit::Decided;
 use super::inherit::inherit;
 use super::shape::{Shaped, address};
 use super::{Form, Proposal, Registry, Subject, Written};
-use crate::policy::admission::{Operation, Review};
+use crate::policy::admission::Operation;
 
 /// How often a change is tried again when somebody else was faster. Each round that is lost is one that somebody has won, so this is about how
 /// many may write one object at the same time; the request's time limit usually comes first.

@@ -10,7 +10,6 @@ use kube_api_kinds::kinds::{Kind, Part};
 use kube_api_schema::error::Result;
 use kube_api_schema::object;
 use kube_api_storage::cache::Entry;
-use kube_api_storage::stored::Stored;
 use kube_store::{KeyValue, Revision};
 use serde_json::Value;
 

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::Inner;
 use super::call::Call;
-use crate::policy::admission::{Operation, Review};
+use crate::policy::admission::Operation;
 use crate::registry::Subject;
 
 impl Inner {

@@ -171,6 +171,7 @@ impl Access {
 }
 
 /// Names in a folder, read as they are asked for.
+#[expect(missing_debug_implementations, reason = "not a public API")]
 pub struct Names(Dir);
 
 impl Iterator for Names {

@@ -65,6 +65,7 @@ impl Meter {
 }
 
 /// Counts what is read through it.
+#[expect(missing_debug_implementations, reason = "not a public API")]
 pub struct Metered<R>(pub R, pub Meter);
 
 impl<R: Read> Read for Metered<R> {

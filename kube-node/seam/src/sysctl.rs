@@ -5,7 +5,9 @@ use std::path::PathBuf;
 /// The namespace that a kernel parameter belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SysctlScope {
+    /// The network namespace.
     Network,
+    /// The IPC namespace.
     Ipc,
 }
 

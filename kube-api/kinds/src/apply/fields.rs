@@ -15,7 +15,7 @@ const ITSELF: &str = ".";
 /// Parts are told apart by path elements as the standard writes them (see [`element`]), and lie sorted, none of them empty, so that sets
 /// are compared and joined in one pass and written without another look.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Fields {
+pub(super) struct Fields {
     pub(super) is_member: bool,
     parts: Vec<(String, Self)>,
 }

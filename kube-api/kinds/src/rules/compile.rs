@@ -17,7 +17,7 @@ const MAX_DEPTH: usize = 64;
 
 /// Compiles the rules of an `openAPIV3Schema`, and says what is wrong with them, where `path` is that of the schema. `None`: it has none that
 /// can be evaluated.
-pub fn compile(schema: &Value, path: &str) -> (Option<Rules>, Vec<FieldError>) {
+pub(crate) fn compile(schema: &Value, path: &str) -> (Option<Rules>, Vec<FieldError>) {
     let mut walk = Walk { errors: Vec::new(), total: Total::default() };
     let place = Place { path: path.to_owned(), often: Some(1), alone: None, depth: 0 };
     let node = walk.node(schema, true, &place);

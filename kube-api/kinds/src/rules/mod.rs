@@ -18,13 +18,13 @@ use kube_api_cel::{Environment, Type};
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-pub use compile::compile;
+pub(crate) use compile::compile;
 
 use rule::Rule;
 
 /// The compiled rules of one schema.
 #[derive(Debug)]
-pub struct Rules(Node);
+pub(crate) struct Rules(Node);
 
 /// A part of a schema that has rules, or in which there are some.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ struct Variables {
 impl Rules {
     /// Which rules an object breaks. `old` is what it replaces, for rules about changes. What was broken before and has not changed is only
     /// warned of.
-    pub fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    pub(crate) fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         check::check(&self.0, new, old)
     }
 }

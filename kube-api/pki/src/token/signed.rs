@@ -12,6 +12,7 @@ pub(super) const MAX_TOKEN_BYTES: usize = 64 << 10;
 
 /// A JSON Web Token in its compact form. Nothing that it says is true before [`Signed::is_by`] is.
 #[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "not a public API")]
 pub struct Signed<'t> {
     header: Header,
     /// What the signature is about.

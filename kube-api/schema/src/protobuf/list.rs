@@ -11,6 +11,7 @@ const ITEMS: u32 = 2;
 
 /// A list whose items are not at hand together. It says their length first, so that they are added up before.
 #[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "not a public API")]
 pub struct List {
     whole: &'static Message,
     item: &'static Message,

@@ -3,7 +3,6 @@ use serde_json::{Value, json};
 
 use super::envelope::MAGIC;
 use super::*;
-use crate::schema::{Definition, FieldValidation, Schema, Type};
 
 /// A field that holds other fields.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {

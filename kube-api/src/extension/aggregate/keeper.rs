@@ -9,7 +9,6 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Error;
 use kube_api_schema::object::text;
 use kube_api_storage::request::{ListOptions, Query};
-use kube_api_storage::user::User;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Notify;
@@ -21,7 +20,7 @@ use crate::catalog::aggregated::backend::Backend;
 use crate::catalog::aggregated::documents::Documents;
 use crate::catalog::aggregated::remote::{Reference, Remote, Way};
 use crate::catalog::view::{KindName, follow};
-use crate::registry::{Registry, Subject};
+use crate::registry::Registry;
 
 /// How often it is looked whether one that is well is still so.
 const EVERY: Duration = Duration::from_secs(30);

@@ -18,7 +18,6 @@ use kube_api_schema::pointer::Reach;
 use kube_api_storage::cache::{Cache, Entry, Filter, Start, Watcher};
 use kube_api_storage::request::{ListOptions, Query};
 use kube_api_storage::user::User;
-use kube_store::Revision;
 use serde_json::Value;
 
 use super::cleanup;

@@ -12,7 +12,7 @@ use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
 use super::{Output, disruption, done};
-use crate::policy::admission::{Operation, Review};
+use crate::policy::admission::Operation;
 use crate::registry::{Proposal, Registry, Subject};
 
 /// How often an eviction is tried again when somebody else was faster.

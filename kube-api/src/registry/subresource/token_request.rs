@@ -11,7 +11,7 @@ use kube_api_storage::request::WriteOptions;
 use serde_json::{Map, Value, json};
 
 use super::Output;
-use crate::policy::admission::{Operation, Review};
+use crate::policy::admission::Operation;
 use crate::policy::auth::{Authenticator, Tokens};
 use crate::registry::{Form, Registry, Subject};
 

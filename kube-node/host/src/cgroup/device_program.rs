@@ -6,7 +6,7 @@ use crate::oci::{DeviceKind, DeviceRule};
 /// An instruction of the kernel's machine, as in `linux/bpf.h`.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Instruction {
+pub(super) struct Instruction {
     code: u8,
     registers: u8,
     offset: i16,
