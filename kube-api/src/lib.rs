@@ -93,8 +93,7 @@
 //! [`admission`] may change it, the fields of [`FeatureGates`] that are off go, what the write may not touch is
 //! restored, and then the object is validated, admission may refuse it, addresses and ports are allocated, and it
 //! is stored if nobody was faster. So what is stored has the types that clients expect, zeros are left out or written as upstream does, and texts
-//! that mean the same are the same object: an edit that only spells things differently replaces no pod. While many writes are
-//! under way those of one resource take these steps abreast, which costs less; their order is decided in the store alone.
+//! that mean the same are the same object: an edit that only spells things differently replaces no pod.
 //!
 //! Every write also notes who owns the fields that it changes (`managedFields`), as upstream does, and so
 //! configurations can be applied on the server's side. Admission decides about objects without these notes;
@@ -107,22 +106,12 @@
 //!
 //! # Map
 //! - [`ApiServer`] is the service, [`Config`] its settings, [`Error`] what it answers when something is wrong.
-//! - `request` takes addresses and parameters apart; `server` leads each request to its place, by the steps in
-//!   `server::call`; `flow` says who
-//!   is next when there are too many; `registry` is the one generic path of all verbs and kinds over the store;
-//!   `cache` is the watch cache, and `encode` writes answers in the format that the client reads.
-//! - `level` names the minor version of Kubernetes, whose tables are a folder of `schemas/`; `gates` reads that of
-//!   feature gates.
-//! - `catalog` is what is served at the moment, and [`kinds`] the table of built-in kinds; `custom` makes kinds
-//!   of definitions, [`convert`] is how versions are rewritten that only a webhook knows, and `rules` has what
-//!   definitions demand in CEL; `aggregate` is about APIs that others answer for.
-//! - [`admission`] and [`auth`] hold the seams around writes and requests, and [`audit`] that of who is told;
-//!   `view` has what decisions are made from without reading; `subresource` has the parts that take objects of
-//!   their own; `apply` knows who owns which field, and merges configurations.
-//! - [`schema`], [`decode`], [`patch`], [`selector`], [`table`], [`discovery`] and [`openapi`] work on plain
-//!   values, as does `protobuf`, a codec for all built-in kinds.
-//! - [`pki`], [`serve`], [`token`] and [`node`] connect the server with the outside; `outbound` makes its own
-//!   calls, to webhooks and to those who know users. [`encrypt`] stands before the store.
+//! - Its layers, top down, each of which uses only those below: `server` (a request's steps, routes), `extension` (CRDs, aggregation) and
+//!   `bootstrap`, `registry` (one implementation of each verb), `policy` ([`auth`], [`admission`], [`audit`], flow control), `catalog`
+//!   (the kinds served now, [`discovery`], [`openapi`]) and `net` ([`serve`], [`node`], webhook calls).
+//! - Below those are crates, re-exported here: `kube-api-storage` (watch cache, [`request`], [`encrypt`]), `kube-api-kinds` ([`kinds`],
+//!   [`table`], [`convert`], server-side apply), `kube-api-schema` ([`schema`], [`decode`], [`patch`], [`selector`], [`field`]) and
+//!   `kube-api-pki` ([`pki`], [`token`]).
 
 mod bootstrap;
 mod catalog;

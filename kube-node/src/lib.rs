@@ -105,15 +105,15 @@
 //! - `agent` hands pods, the API server's and static ones, to workers; `worker` looks, asks and acts for one
 //!   pod, which it holds compressed while nothing happens; `pod` holds what it asks: decisions as functions from values to values.
 //! - `devices` gives containers what device plugins have, and `claims` what pods claim from DRA drivers; `plugins` finds
-//!   both, `cdi` reads what vendors say of their devices, and `podresources` tells monitors who has which.
+//!   both, and `podresources` tells monitors who has which.
 //! - `volumes`, `env`, `dns` and `objects` prepare what containers find, and [`VolumeFolders`] are persistent
 //!   volumes on this node; `probe` watches over them; [`log`] reads what they print.
 //! - `testing` (feature): what every implementation of a seam has to pass, with a network and a driver in
 //!   memory.
 //! - `cgroups` weighs and limits the node's, the QoS and the pods' cgroups.
 //! - `stats` says what the node, its pods and their containers use, and `metrics` what the agent does.
-//! - `node` keeps the Node object and its Lease; `ledger` notes which pods are this agent's; `events` tells `kubectl describe`; `files` writes state
-//!   whole; `rpc` speaks gRPC on sockets.
+//! - `node` keeps the Node object and its Lease; `ledger` notes which pods are this agent's; `events` tells `kubectl describe`;
+//!   `rpc` speaks gRPC on sockets.
 
 pub mod adapter;
 mod agent;

@@ -180,8 +180,8 @@ async fn plugins_that_misbehave_are_named() {
     plugin(dir.path(), "prose", "echo hello");
     let cases = [
         ("missing", "failed to find plugin \"missing\""),
-        ("crash", "plugin crash broke off ADD: exit status: 2: oops"),
-        ("prose", "plugin prose broke off ADD: its answer is not JSON"),
+        ("crash", "plugin crash returned no valid result for ADD: exit status: 2: oops"),
+        ("prose", "plugin prose returned no valid result for ADD: output is not JSON"),
     ];
     for (kind, expected) in cases {
         let network = network(&format!(r#"{{"type":"{kind}"}}"#));

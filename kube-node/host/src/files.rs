@@ -23,7 +23,7 @@ pub fn write_json(path: &Path, document: &impl Serialize) -> io::Result<()> {
     write(path, &serde_json::to_vec(document)?)
 }
 
-/// Reads a JSON document; `None` when there is none. A damaged one is [put aside](put_aside) and counts as none, so that its reader can make it
+/// Reads a JSON document; `None` when there is none. A damaged one is put aside and counts as none, so that its reader can make it
 /// again.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     let text = match fs::read(path) {

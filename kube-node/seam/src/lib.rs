@@ -6,10 +6,10 @@
 //! - **Cancel safety.** Dropping a returned future may leave the operation done or not done, never half done in a way that a later `stop` or
 //!   `remove` of the same id cannot clean up.
 //! - **Idempotency.** Everything that stops, removes or tears down succeeds when there is nothing left to do; it never answers
-//!   [`Error::NotFound`](crate::Error::NotFound).
+//!   [`Error::NotFound`].
 //! - **Concurrency.** Methods may be called at the same time from many tasks; calls about one container are made one after the other by the agent,
 //!   except streams, queries and `stop`, which may overlap anything.
-//! - **Errors.** See [`Error`](crate::Error): `Failed` is shown to the user and retried with back-off, `Unavailable` is retried soon, `Invalid` and
+//! - **Errors.** See [`Error`]: `Failed` is shown to the user and retried with back-off, `Unavailable` is retried soon, `Invalid` and
 //!   `Unsupported` wait for a changed spec.
 
 mod cgroup;

@@ -39,7 +39,7 @@ impl Progress {
     }
 }
 
-/// Follows the pulls that a future makes from an [`ImageStore`](super::ImageStore).
+/// Follows the pulls that a future makes from an `ImageStore`.
 #[derive(Clone, Debug, Default)]
 pub struct Observer(Arc<Mutex<Progress>>);
 

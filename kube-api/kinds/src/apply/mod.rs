@@ -1,6 +1,6 @@
 //! Server-side apply: who owns which fields of an object, and what becomes of it when somebody applies a configuration.
 //!
-//! All of this is decided on plain values. [`Fields`](fields::Fields) is a set of fields in the standard's form, `Shape` says by the
+//! All of this is decided on plain values. `Fields` is a set of fields in the standard's form, `Shape` says by the
 //! schema which values are owned as wholes and which by their parts, [`Scope`] which fields of a kind have owners at all, and [`Owners`]
 //! is the `managedFields` of an object. [`created`] and [`updated`] keep it for ordinary writes, [`apply()`] does what its name says.
 //!

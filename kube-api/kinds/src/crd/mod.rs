@@ -6,7 +6,7 @@
 //! schema, and values are compared with it in upstream's words.
 //!
 //! Stored objects are read by the schema of the version that they are stored in, so that a new default shows in old objects. Versions
-//! differ by their name alone (`conversion.strategy: None`), or a webhook rewrites them ([`conversion`]).
+//! differ by their name alone (`conversion.strategy: None`), or a webhook rewrites them (`conversion`).
 //!
 //! A definition for a kind that is there without it is accepted and serves nothing, and the objects stay when it goes. Of an object with very
 //! many mistakes only the first 200 of a sort are named, and paths of printer columns have at most 64 steps.

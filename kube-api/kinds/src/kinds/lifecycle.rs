@@ -7,7 +7,7 @@ use super::kind::Text;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lifecycle {
-    /// Whether objects go by themselves after [`kube_api_storage::config::Config::event_ttl`].
+    /// Whether objects go by themselves after `Config::event_ttl`.
     pub expires: bool,
     /// Whether an update creates the object when there is none.
     pub create_on_update: bool,

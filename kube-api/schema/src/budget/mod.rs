@@ -4,7 +4,7 @@
 //! Whatever multiplies its input spends from a budget, and stops when that is gone; the step is then refused as a whole.
 //!
 //! The budgets are the thread's, and the steps synchronous. A parameter would be plainer, but would have to pass through
-//! [`Strategy`](kube_api_kinds::kinds::Strategy), whose methods are public and cannot fail.
+//! `Strategy`, whose methods are public and cannot fail.
 
 mod cost;
 pub mod errors;

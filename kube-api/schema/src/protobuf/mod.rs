@@ -1,7 +1,7 @@
 //! Kubernetes' protobuf, which stock clients speak unless told otherwise.
 //!
 //! Objects are JSON values everywhere else, and there is no type per kind here either: one writer and one reader go by a table
-//! ([`table`], `kube-api/schemas/v1.35/protobuf.txt`) that says of each message which number, type and JSON name a field has, and what becomes
+//! (`table`, `schemas/v1.35/protobuf.txt`) that says of each message which number, type and JSON name a field has, and what becomes
 //! of zeros. What is written is what upstream's server writes, byte for byte; what is read is the JSON that the same client would have
 //! sent. Fields that the table does not know are dropped, as a server of that version would.
 

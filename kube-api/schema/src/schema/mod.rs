@@ -1,7 +1,7 @@
 //! What the built-in kinds look like: types, list and merge keys, defaults, descriptions.
 //!
 //! [`Schema`] is one node: a scalar, a list, a map or a reference to a [`Definition`] with properties. The definitions of the
-//! built-in kinds are embedded as text (`kube-api/schemas/v1.35/structure.txt`) and parsed one by one when first used, so that a
+//! built-in kinds are embedded as text (`schemas/v1.35/structure.txt`) and parsed one by one when first used, so that a
 //! server which never meets a kind never pays for it; descriptions lie in a second, compressed file that only OpenAPI opens.
 //!
 //! [`Definition::check`] brings a decoded value into the shape of its schema, which is the one that upstream's types give it:
@@ -9,7 +9,7 @@
 //! upstream does, so that two texts which mean the same are stored as one.
 //!
 //! # Making the table again
-//! Scripts in `kube-api/schemas` write the embedded files for another release of Kubernetes, and explain their formats:
+//! Scripts in `schemas` write the embedded files for another release of Kubernetes, and explain their formats:
 //! `generate.py` the definitions and descriptions, from the JSON schemas of the release and its source tree;
 //! `generate_protobuf.py` the messages of protobuf, and `generate_gates.py` the feature gates, from the source tree;
 //! `go_types.py` reads upstream's types for all. The tree needs `api/openapi-spec`, `test/compatibility_lifecycle`,

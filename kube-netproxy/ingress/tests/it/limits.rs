@@ -34,7 +34,7 @@ async fn silent_clients_are_sent_away() {
         between(Config { idle_timeout: Duration::from_millis(20), ..Config::default() }).await;
     assert_eq!(Wire::to(&running).await.rest().await, "");
     let (_running, mut client, _) = between(Config::default()).await;
-    client.say("GET / HTTP/1.1\r\n\r\n").await.hear("for this\n").await;
+    client.say("GET / HTTP/1.1\r\n\r\n").await.hear("matches the request\n").await;
     skip(61).await;
     assert_eq!(client.rest().await, "");
 }

@@ -98,10 +98,10 @@ fn what_makes_no_sense_is_refused() {
         (&m::KV_RANGE, "[]", "expected an object"),
         (&m::KV_RANGE, "x", "expected value"),
         (&m::KV_RANGE, r#"{"key":"Zm9v"} {}"#, "trailing characters"),
-        (&m::KV_RANGE, r#"{"key":"Zm9"}"#, "base64 for the field key"),
-        (&m::KV_RANGE, r#"{"key":"Zm-_"}"#, "base64 for the field key"),
-        (&m::KV_RANGE, r#"{"key":7}"#, "base64 for the field key"),
-        (&m::KV_RANGE, r#"{"key":["Zm9v"]}"#, "base64 for the field key"),
+        (&m::KV_RANGE, r#"{"key":"Zm9"}"#, "base64 string for the field key"),
+        (&m::KV_RANGE, r#"{"key":"Zm-_"}"#, "base64 string for the field key"),
+        (&m::KV_RANGE, r#"{"key":7}"#, "base64 string for the field key"),
+        (&m::KV_RANGE, r#"{"key":["Zm9v"]}"#, "base64 string for the field key"),
         (&m::KV_RANGE, r#"{"limit":"x"}"#, "number in its range for the field limit"),
         (&m::KV_RANGE, r#"{"limit":1.5}"#, "number in its range for the field limit"),
         (&m::KV_RANGE, r#"{"limit":true}"#, "number in its range for the field limit"),
@@ -114,7 +114,7 @@ fn what_makes_no_sense_is_refused() {
         (&m::MAINTENANCE_ALARM, r#"{"memberID":-1}"#, "number in its range for the field memberID"),
         (&m::KV_TXN, r#"{"compare":{}}"#, "an array for the field compare"),
         (&m::KV_TXN, r#"{"compare":[7]}"#, "an object for the field compare"),
-        (&m::KV_TXN, r#"{"compare":[{"key":{}}]}"#, "base64 for the field key"),
+        (&m::KV_TXN, r#"{"compare":[{"key":{}}]}"#, "base64 string for the field key"),
         (&m::KV_TXN, &deep, "recursion limit"),
     ] {
         let mut wire = Vec::new();

@@ -287,12 +287,6 @@ const FLAGS: &[Flag] = &[
         set!(watch_progress_notify_interval = time),
     ),
     sets(
-        "watch-progress-notify-interval",
-        Kind::Time,
-        "etcd 3.6's name of --experimental-watch-progress-notify-interval.",
-        set!(watch_progress_notify_interval = time),
-    ),
-    sets(
         "experimental-warning-apply-duration",
         Kind::Time,
         "Writes that take longer are counted as slow [100ms].",
