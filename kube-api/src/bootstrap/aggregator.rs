@@ -34,7 +34,7 @@ impl Aggregator {
             let Some(owner) = owner.upgrade() else { return };
             for due in self.0.get().iter() {
                 if let Err(error) = fill(owner.as_ref().as_ref(), due).await {
-                    tracing::warn!(role = due.name, %error, "an aggregated role could not be written");
+                    tracing::warn!(role = due.name, %error, "failed to update aggregated ClusterRole");
                 }
             }
             drop(owner);

@@ -57,7 +57,7 @@ async fn write_all(registry: &Registry, due: &[Due]) -> bool {
             Error::AlreadyExists(_) | Error::Conflict { .. } | Error::NotFound(_) | Error::UnknownResource,
         ) => true,
         Err(error) => {
-            tracing::warn!(kind = due.kind.1, name = due.name, %error, "an object of priority and fairness could not be written");
+            tracing::warn!(kind = due.kind.1, name = due.name, %error, "failed to write API Priority and Fairness object");
             false
         }
     };

@@ -82,7 +82,7 @@ pub(crate) async fn run(
 pub(crate) async fn part<T>(name: &'static str, work: impl Future<Output = T>) -> T {
     let begun = Instant::now();
     let done = work.await;
-    tracing::debug!(part = name, took = ?begun.elapsed(), "a part of the start is done");
+    tracing::debug!(part = name, took = ?begun.elapsed(), "startup phase finished");
     done
 }
 

@@ -49,7 +49,7 @@ pub(crate) async fn reconcile(registry: &Registry, namespaces: &Namespaces) -> R
         match write(registry, namespaces, made, change).await {
             // Another server starts, too.
             Ok(()) | Err(Error::AlreadyExists(_) | Error::Conflict { .. }) => {}
-            Err(error) => tracing::error!(plural, name, %error, "a role of the cluster could not be written"),
+            Err(error) => tracing::error!(plural, name, %error, "failed to reconcile default RBAC object"),
         }
     };
     stream::iter(writes).for_each_concurrent(AT_ONCE, write).await;

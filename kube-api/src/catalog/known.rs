@@ -38,7 +38,7 @@ impl Known {
         let read = read();
         let size = read.bytes.len();
         let value = read.value(kind).unwrap_or_else(|error| {
-            tracing::error!(?key, %error, "a stored object cannot be read and counts as an empty one");
+            tracing::error!(?key, %error, "failed to decode stored object, treating it as empty");
             Value::Null
         });
         let value = Arc::new(value);

@@ -85,7 +85,7 @@ impl Advertiser {
     /// Looks whether this server is an endpoint, and who else. What fails is tried again.
     pub(crate) async fn publish(&self, registry: &Registry) {
         if let Err(error) = self.join(registry).await {
-            tracing::warn!(%error, "the Service kubernetes may not lead to this server");
+            tracing::warn!(%error, "failed to add this server to the endpoints of Service kubernetes");
         }
     }
 
@@ -113,7 +113,10 @@ impl Advertiser {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the store takes too long".to_owned(),
         };
-        tracing::warn!(error = failure, "the Service kubernetes still leads to this server");
+        tracing::warn!(
+            error = failure,
+            "failed to remove this server from the endpoints of Service kubernetes"
+        );
     }
 
     async fn leave(&self, registry: &Registry) -> Result<()> {

@@ -45,7 +45,7 @@ pub(super) async fn end(store: &dyn Store, lease: Option<i64>) -> Result<Address
     if let Some(id) = lease
         && let Err(error) = store.lease(LeaseRequest::Revoke { id }).await
     {
-        tracing::debug!(%error, "the lease of this server had ended");
+        tracing::debug!(%error, "failed to revoke this server's endpoint lease");
     }
     let left = store.list(PREFIX).await?.kvs;
     Ok(addresses(left.iter().map(|kv| kv.value.as_ref())))

@@ -28,7 +28,7 @@ impl Api {
         let backend = Backend::InProcess(service);
         let documents = Documents::read(&backend, &group, &version).await;
         let documents = documents.unwrap_or_else(|error| {
-            tracing::warn!(group, version, %error, "an aggregated API does not say what it has");
+            tracing::warn!(group, version, %error, "aggregated API discovery failed");
             Documents::default()
         });
         Self {

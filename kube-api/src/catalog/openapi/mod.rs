@@ -131,7 +131,8 @@ impl OpenApi {
             let Document { bytes, hash } = self.v2();
             // What was written as JSON just now is JSON.
             let document = serde_json::from_slice(bytes).unwrap_or_default();
-            let unknown = &mut |name: &str| tracing::debug!(name, "a field of OpenAPI that protobuf has not");
+            let unknown =
+                &mut |name: &str| tracing::debug!(name, "skipping OpenAPI field with no protobuf equivalent");
             Document { bytes: protobuf::encode(&document, unknown).into(), hash: hash.clone() }
         })
     }

@@ -105,7 +105,7 @@ impl Object {
 
     fn name(&self, key: &Bytes, error: &impl Display) {
         if !self.is_named.swap(true, Ordering::Relaxed) {
-            tracing::error!(?key, %error, "a stored object makes no sense and is skipped");
+            tracing::error!(?key, %error, "skipping malformed stored object");
         }
     }
 }

@@ -132,7 +132,7 @@ async fn write(registry: &Registry, name: &str, step: &Step) -> Option<String> {
         // Somebody else was faster; what there is now comes back and is looked at.
         Ok(()) | Err(Error::AlreadyExists(_) | Error::Conflict { .. } | Error::NotFound(_)) => None,
         Err(error) => {
-            tracing::warn!(name, %error, "an APIService could not be written");
+            tracing::warn!(name, %error, "failed to write APIService");
             Some(name.to_owned())
         }
     }

@@ -54,7 +54,7 @@ impl Trust {
                     EVERY
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "aggregated servers could not be told whom to believe");
+                    tracing::warn!(%error, "failed to publish ConfigMap extension-apiserver-authentication");
                     (written, round) = (Map::new(), 0);
                     RETRY
                 }

@@ -75,7 +75,7 @@ async fn attempt(
         Ok(is_clean) => is_clean,
         Err(Error::NotFound(_)) => true,
         Err(error) => {
-            tracing::warn!(name = definition.name, %error, "objects of a definition that is deleted are still there");
+            tracing::warn!(name = definition.name, %error, "failed to delete custom resources of terminating CRD");
             false
         }
     })

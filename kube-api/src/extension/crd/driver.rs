@@ -104,7 +104,7 @@ impl Definitions {
                 let Some(registry) = registry.upgrade() else { return };
                 let Err(error) = self.round(&registry).await else { break };
                 drop(registry);
-                tracing::warn!(%error, "definitions could not all be followed and are looked at again");
+                tracing::warn!(%error, "CRD sync failed, retrying");
                 // Whatever changes meanwhile need not wait.
                 if let Ok(None) = tokio::time::timeout(pause, watcher.next()).await {
                     return;
@@ -150,7 +150,7 @@ impl Definitions {
                 known => match Known::read(bytes, known) {
                     Ok(next) => next,
                     Err(error) => {
-                        tracing::error!(key = ?entry.key, %error, "a definition makes no sense and is skipped");
+                        tracing::error!(key = ?entry.key, %error, "skipping malformed CRD");
                         continue;
                     }
                 },

@@ -117,14 +117,14 @@ pub(super) fn joined(
     tokio::spawn(async move {
         let (client, agent) = match tokio::try_join!(client, agent) {
             Ok(both) => both,
-            Err(error) => return tracing::debug!(%error, "an upgraded connection broke before it began"),
+            Err(error) => return tracing::debug!(%error, "connection upgrade failed"),
         };
         if let Upgrade::Tunnel(_) = upgrade {
             return tunnel::carry(client, agent).await;
         }
         let copied = super::relay::relay(TokioIo::new(client), TokioIo::new(agent)).await;
         if let Err(error) = copied {
-            tracing::debug!(%error, "an upgraded connection broke");
+            tracing::debug!(%error, "failed to relay upgraded connection");
         }
     });
     Some(agreed.map(|()| Empty::new().map_err(|never| match never {}).boxed_unsync()))

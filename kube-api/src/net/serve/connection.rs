@@ -71,7 +71,7 @@ impl Server {
             }
         };
         if taken.seat.wanted.run_until_cancelled(served).await.is_none() {
-            tracing::debug!(%peer, "an idle connection gave up its place");
+            tracing::debug!(%peer, "closed idle connection to make room for a new one");
         }
     }
 
@@ -81,7 +81,7 @@ impl Server {
         let every = self.config.tcp_keepalive;
         let keepalive = TcpKeepalive::new().with_time(every).with_interval(every);
         if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&keepalive) {
-            tracing::debug!(%peer, %error, "no TCP keepalive");
+            tracing::debug!(%peer, %error, "failed to enable TCP keepalive");
         }
         let newest = self.config.tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
         let accepting = newest.as_ref().unwrap_or(&self.acceptor).accept(stream);

@@ -106,9 +106,11 @@ impl TlsFiles {
                     proxies.iter().zip(&newer).for_each(|(proxies, newer)| proxies.become_like(newer));
                     sender.send_replace(tls);
                     authorities.send_replace(authority(&texts));
-                    tracing::info!(certificate = %self.certificate.display(), "the certificates of the server or its clients have changed");
+                    tracing::info!(certificate = %self.certificate.display(), "reloaded serving certificate and client CAs");
                 }
-                Err(error) => tracing::error!(%error, "the server's certificates stay as they were"),
+                Err(error) => {
+                    tracing::error!(%error, "certificate reload failed, keeping the previous certificates")
+                }
             }
             known = texts;
         }

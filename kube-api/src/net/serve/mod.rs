@@ -87,7 +87,7 @@ async fn connections(listener: TcpListener, server: Arc<Server>) {
             let (stream, peer) = accept(&listener, &seats).await;
             let Some(taken) = seats.take(peer.ip()).await else {
                 if !std::mem::replace(&mut refusing, true) {
-                    tracing::warn!(%peer, "connections are refused: there are too many with requests from this address");
+                    tracing::warn!(%peer, "refusing connections: too many active connections from this address");
                 }
                 continue;
             };
@@ -108,7 +108,7 @@ async fn accept(listener: &TcpListener, seats: &Seats) -> (TcpStream, SocketAddr
             Ok(accepted) => return accepted,
             Err(error) => {
                 // Out of file descriptors, or the client is gone already: neither is a reason to stop, the first one to pause.
-                tracing::warn!(%error, "accepting a connection");
+                tracing::warn!(%error, "failed to accept connection");
                 if error.kind() != ErrorKind::ConnectionAborted {
                     seats.spare_one();
                 }

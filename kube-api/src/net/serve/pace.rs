@@ -60,7 +60,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Streams {
             tokio::select! {
                 biased;
                 () = CURRENT.scope(Arc::clone(&pace), stream) => {}
-                () = pace.stalled(limit) => tracing::debug!("an answer was not read"),
+                () = pace.stalled(limit) => tracing::debug!("aborting response: client stopped reading"),
             }
         });
     }

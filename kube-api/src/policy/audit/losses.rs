@@ -38,7 +38,7 @@ impl Losses {
             (loss.events, speak)
         };
         if speak {
-            tracing::error!(part, total, error = %why, "audit events are lost");
+            tracing::error!(part, total, error = %why, "dropping audit events");
         }
     }
 

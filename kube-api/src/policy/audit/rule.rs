@@ -89,7 +89,7 @@ fn level(errors: &mut Vec<FieldError>, rule: &Value, path: &str) -> Level {
 pub(super) fn read(errors: &mut Vec<FieldError>, rule: &Value, path: &str, defaults: (u8, bool)) -> Rule {
     let unknown = |key: &&String| !FIELDS.contains(&key.as_str());
     if let Some(field) = rule.as_object().and_then(|rule| rule.keys().find(unknown)) {
-        tracing::warn!(path, field, "the audit policy has a field that means nothing");
+        tracing::warn!(path, field, "unknown field in audit policy");
     }
     let omitted = defaults.0 | stages(errors, rule, &format!("{path}.omitStages"));
     let omits = rule.get("omitManagedFields").and_then(Value::as_bool).unwrap_or(defaults.1);

@@ -92,7 +92,7 @@ impl Auditing {
             open.event.response_status = Some(ResponseStatus { message, ..ResponseStatus::default() });
         } else if let Err(error) = open.make(Stage::RequestReceived).await {
             self.metrics.rejected.inc();
-            tracing::error!(%error, "a request is refused, since its audit event is lost");
+            tracing::error!(%error, "rejecting request: failed to record its audit event");
             return Err(Error::internal("failed to store audit event"));
         }
         Ok(Trail(Some(open)))
@@ -211,7 +211,7 @@ impl Drop for Trail {
         let stage = if panics { Stage::Panic } else { Stage::ResponseComplete };
         match Handle::try_current() {
             Ok(runtime) => drop(runtime.spawn(async move { open.make(stage).await })),
-            Err(_) => tracing::error!("an audit event is lost, since the server has ended"),
+            Err(_) => tracing::error!("dropping audit event: server has shut down"),
         }
     }
 }

@@ -76,7 +76,7 @@ impl Authenticator {
         }
         let Some(token) = bearer(&parts.headers) else { return self.anonymous(parts.uri.path()) };
         let accepted = Box::pin(self.token(&token, &[], objects)).await?.map_err(|reason| {
-            tracing::debug!(%reason, "a bearer token was refused");
+            tracing::debug!(%reason, "bearer token authentication failed");
             Error::Unauthorized
         })?;
         parts.headers.remove(AUTHORIZATION);

@@ -38,7 +38,7 @@ impl RequestHeaders {
     /// The user that the proxy of this name speaks of; `None` if it may not, or names nobody.
     pub(crate) fn user(&self, proxy: &str, headers: &HeaderMap) -> Option<User> {
         if !self.allowed_names.is_empty() && !self.allowed_names.iter().any(|name| name == proxy) {
-            tracing::warn!(proxy, "a front proxy that is not among the allowed ones was refused");
+            tracing::warn!(proxy, "rejected front proxy: name is not in the allowed names");
             return None;
         }
         let all = |names: &[String]| -> Option<Vec<String>> {

@@ -41,7 +41,7 @@ pub(crate) async fn impersonate(
         }
     }
     let user = wanted.user();
-    tracing::debug!(caller = caller.name, user = user.name, groups = ?user.groups, "acts as somebody else");
+    tracing::debug!(caller = caller.name, user = user.name, groups = ?user.groups, "impersonating user");
     Ok(user)
 }
 

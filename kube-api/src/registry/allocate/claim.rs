@@ -64,7 +64,7 @@ impl Claim<'_> {
     async fn undo(&self) {
         for share in self.taken.iter().filter(|_| !self.is_dry) {
             if let Err(error) = Box::pin(self.give_back(*share)).await {
-                tracing::warn!(share = share.name(), %error, "an address or port could not be given back");
+                tracing::warn!(share = share.name(), %error, "failed to release cluster IP or node port");
             }
         }
     }

@@ -105,7 +105,7 @@ impl Shared {
             match self.begin(source).await {
                 Ok(()) => pause = RETRY,
                 Err(error) => {
-                    tracing::warn!(kind = %self.kind.kind, version = %self.kind.version, %error, "objects cannot be converted");
+                    tracing::warn!(kind = %self.kind.kind, version = %self.kind.version, %error, "watch cache conversion failed");
                     self.trouble.send_replace(Some(error));
                     // An error says that the time is over, and nobody has asked.
                     _ = tokio::time::timeout(pause, source.again.notified()).await;

@@ -40,7 +40,7 @@ impl Shared {
     /// Names an error in the log unless it is the one that was `told` last, and to readers if waiting does not help.
     fn complain(&self, error: Error, told: &mut String) {
         if std::mem::replace(told, error.to_string()) != *told {
-            tracing::warn!(kind = %self.kind.kind, %error, "the watch cache has lost the store and tries again");
+            tracing::warn!(kind = %self.kind.kind, %error, "watch cache lost its connection to the store, retrying");
         }
         if matches!(error, Error::Unreadable(_)) {
             self.trouble.send_replace(Some(error));
@@ -155,6 +155,6 @@ impl Shared {
 
     fn entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Arc<Entry>> {
         let entry = Entry::new(&self.kind, key.clone(), value, mod_revision).map(Arc::new);
-        entry.inspect_err(|error| tracing::error!(?key, %error, "a stored object cannot be read")).ok()
+        entry.inspect_err(|error| tracing::error!(?key, %error, "failed to decode stored object")).ok()
     }
 }

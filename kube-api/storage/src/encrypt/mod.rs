@@ -131,7 +131,7 @@ impl Shared {
         }
         let rules = Rules::read(&text).await.map_err(Error::bad_request)?;
         if rules.health() == Some(false) {
-            return Err(Error::Unavailable("a key management service cannot be used".to_owned()));
+            return Err(Error::Unavailable("KMS provider is unhealthy".to_owned()));
         }
         *self.now.write() = (Arc::new(rules), hash);
         self.reloads.count(Some(&text));
@@ -145,12 +145,12 @@ async fn follow(shared: Weak<Shared>) {
         let Some(shared) = shared.upgrade() else { return };
         match shared.reload().await {
             Ok(true) => {
-                tracing::info!(path = %shared.path.display(), "the encryption configuration has changed")
+                tracing::info!(path = %shared.path.display(), "reloaded encryption configuration")
             }
             Ok(false) => {}
             Err(error) => {
                 shared.reloads.count(None);
-                tracing::error!(path = %shared.path.display(), %error, "the encryption configuration stays as it was");
+                tracing::error!(path = %shared.path.display(), %error, "encryption configuration reload failed, keeping the previous one");
             }
         }
     }

@@ -70,8 +70,10 @@ impl Watched {
     fn note(&self, taken: Result<(), String>, text: &str) {
         let (path, subject) = (self.path.display(), self.reloads.subject());
         match &taken {
-            Ok(()) => tracing::info!(%path, "the {subject} configuration has changed"),
-            Err(error) => tracing::error!(%path, %error, "the {subject} configuration stays as it was"),
+            Ok(()) => tracing::info!(%path, "reloaded {subject} configuration"),
+            Err(error) => {
+                tracing::error!(%path, %error, "{subject} configuration reload failed, keeping the previous one")
+            }
         }
         self.reloads.count(taken.is_ok().then_some(text.as_bytes()));
     }

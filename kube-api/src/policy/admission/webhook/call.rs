@@ -86,11 +86,7 @@ impl Hook {
     /// Whether a failure is overlooked; it is named in the audit event then.
     pub(super) fn overlooks(&self, failure: &str, prefix: &str, place: usize) -> bool {
         if self.ignores_failures {
-            tracing::warn!(
-                webhook = self.name,
-                failure,
-                "a webhook could not be asked, and the write goes on"
-            );
+            tracing::warn!(webhook = self.name, failure, "admission webhook call failed, failing open");
             self.counts.webhooks.overlooked.of([&self.name, self.ty]).inc();
             notes::annotate(format!("failed-open.{prefix}round_0_index_{place}"), self.name.clone());
         }

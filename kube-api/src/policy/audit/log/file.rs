@@ -55,7 +55,7 @@ impl Write for LogFile {
             && let Err(error) = self.rotate()
         {
             // A log that is too long is better than none.
-            tracing::error!(path = %self.config.path.display(), %error, "the audit log cannot be rotated");
+            tracing::error!(path = %self.config.path.display(), %error, "audit log rotation failed");
         }
         let written = self.file.write(text)?;
         self.size = self.size.saturating_add(written as u64);

@@ -72,7 +72,7 @@ impl Old {
         let work = move || {
             while asked.recv().is_ok() {
                 if let Err(error) = tidy(&files, &config, Clock::system().now()) {
-                    tracing::error!(dir = %files.dir.display(), %error, "old audit logs cannot be tidied up");
+                    tracing::error!(dir = %files.dir.display(), %error, "cleanup of rotated audit logs failed");
                 }
             }
         };

@@ -27,7 +27,8 @@ async fn reading<T: Default + Send + 'static>(
     }
     let body = body.clone();
     let done = tokio::task::spawn_blocking(move || read(&body)).await;
-    done.inspect_err(|error| tracing::error!(%error, "an audit event lacks a body")).unwrap_or_default()
+    done.inspect_err(|error| tracing::error!(%error, "failed to decode body for audit event"))
+        .unwrap_or_default()
 }
 
 fn value(body: &[u8], media: MediaType) -> Option<Value> {

@@ -59,7 +59,7 @@ impl Tokens {
             return Ok(Err(TokenError::Bound));
         }
         if let Err(error) = Box::pin(note_use(objects, &secret)).await {
-            tracing::warn!(%error, secret = claims.secret, "the use of a token cannot be noted in its Secret");
+            tracing::warn!(%error, secret = claims.secret, "failed to record legacy token use in its Secret");
         }
         if !text(&secret, INVALID_SINCE).is_empty() {
             return Ok(Err(TokenError::Bound));

@@ -58,7 +58,7 @@ impl BootstrapTokens {
             Ok(()) => tokens.ready().await,
             // The view waits for as long as it takes, and a server that does not start helps nobody to mend that.
             Err(error) => {
-                tracing::warn!(%error, "bootstrap tokens are unknown until Secrets can be read");
+                tracing::warn!(%error, "bootstrap tokens are unavailable until Secrets can be read");
             }
         }
         Ok(Self { tokens, clock: reader.config.clock })
@@ -110,7 +110,7 @@ impl Token {
         let id = name.strip_prefix(NAME).filter(|id| is_word(id, 6))?;
         let data = |key: &str| data(secret, key).unwrap_or_default();
         let ignored = |why: &str| {
-            tracing::debug!(name, why, "a bootstrap token is no credential");
+            tracing::debug!(name, why, "ignoring bootstrap token");
             None
         };
         if is_deleting(secret) || text(secret, "/type") != TYPE || data("token-id") != id {

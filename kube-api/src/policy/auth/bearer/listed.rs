@@ -61,14 +61,14 @@ impl StaticTokens {
                 return Err(StaticTokensError::Columns { line, found: columns.len() });
             };
             if token.is_empty() {
-                tracing::warn!(line, "an empty token is left out");
+                tracing::warn!(line, "skipping empty token in token file");
                 continue;
             }
             let groups = more.first().into_iter().flat_map(|groups| groups.split(','));
             let groups = groups.map(str::to_owned).collect();
             let user = User { name: name.clone(), uid: uid.clone(), groups, ..User::default() };
             if users.insert(sealer.seal(token).as_ref().to_vec(), user).is_some() {
-                tracing::warn!(line, "the same token stands there before, and is this user's now");
+                tracing::warn!(line, "duplicate token in token file, the later entry wins");
             }
         }
         Ok(Self { sealer, users })

@@ -65,7 +65,7 @@ impl Relations {
     fn take(&self, plural: &str, prefix: &Bytes, step: Step) {
         let put = |entry: &Entry| {
             let fact = fact(plural, &entry.object().stored).unwrap_or_else(|error| {
-                tracing::error!(key = ?entry.key, %error, "a stored object cannot be read and gives no node anything");
+                tracing::error!(key = ?entry.key, %error, "node authorizer failed to decode stored object, granting no access through it");
                 None
             });
             self.graph.write().set(&entry.key, fact);

@@ -81,7 +81,7 @@ impl Keys {
         let known = match fetched {
             Ok(keys) => Known { keys, fetched: asked, asked, failure: None },
             Err(reason) => {
-                tracing::warn!(issuer = self.issuer, reason, "the keys of a provider could not be fetched");
+                tracing::warn!(issuer = self.issuer, reason, "failed to fetch OIDC provider keys");
                 Known { asked, failure: Some(reason), ..before }
             }
         };

@@ -139,7 +139,7 @@ impl Authorizer for WebhookAuthorizer {
         let answered = self.answer(question).await;
         answered.unwrap_or_else(|error| {
             let WebhookSettings { name, denies_on_failure, .. } = &self.settings;
-            tracing::error!(name, error, denies_on_failure, "a webhook could not be asked about rights");
+            tracing::error!(name, error, denies_on_failure, "authorization webhook call failed");
             match denies_on_failure {
                 true => Verdict::Deny(Arc::default()),
                 false => Verdict::NoOpinion(Arc::default()),

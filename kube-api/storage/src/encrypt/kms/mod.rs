@@ -92,7 +92,7 @@ impl Kms {
         match probed {
             Ok(()) => WELL,
             Err(error) => {
-                tracing::warn!(name = self.name, error, "a key management service cannot be used");
+                tracing::warn!(name = self.name, error, "KMS provider is unhealthy");
                 UNWELL
             }
         }
