@@ -55,7 +55,7 @@ pub enum PkiError {
     },
     /// A certificate has to be signed, and the authority's key is not there.
     #[error(
-        "{path} is missing, so that no certificate can be signed for {name:?}: put it back, or remove the whole folder to start with a new authority"
+        "{path} is missing, so no certificate can be signed for {name:?}: restore it, or remove the whole directory to start with a new CA"
     )]
     #[non_exhaustive]
     NoKey {
@@ -65,7 +65,7 @@ pub enum PkiError {
         name: String,
     },
     /// A certificate could not be made from these names.
-    #[error("can't sign a certificate for {name:?}")]
+    #[error("failed to sign a certificate for {name:?}")]
     Sign {
         /// The common name.
         name: String,

@@ -38,25 +38,25 @@ pub enum TokenError {
     #[error("the token is malformed")]
     Malformed,
     /// The header names another algorithm or key than this signer's.
-    #[error("the token was not made by this signer")]
+    #[error("the token was not issued by this signer")]
     Foreign,
     /// The signature is not the key's.
-    #[error("the token's signature is wrong")]
+    #[error("invalid token signature")]
     Signature,
     /// The token was issued by somebody else.
-    #[error("the token's issuer is wrong")]
+    #[error("invalid token issuer")]
     Issuer,
     /// The token is used before or after its time.
     #[error("the token is not valid at this time")]
     Time,
     /// The token is meant for others.
-    #[error("the token's audiences are others than those asked for")]
+    #[error("the token's audiences do not match the requested audiences")]
     Audience,
     /// What the token is bound to is gone.
     #[error("service account token has been invalidated")]
     Bound,
     /// What the token says of its owner makes nobody of them who is known here.
-    #[error("the token's claims are refused: {0}")]
+    #[error("invalid token claims: {0}")]
     Claims(String),
     /// Whoever knows the token could not be asked.
     #[error("the token could not be looked up: {0}")]

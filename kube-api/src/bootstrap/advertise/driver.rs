@@ -111,7 +111,7 @@ impl Advertiser {
         let failure = match left {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "the store takes too long".to_owned(),
+            Err(_) => "store request timed out".to_owned(),
         };
         tracing::warn!(
             error = failure,

@@ -20,10 +20,10 @@ pub enum TlsError {
         what: &'static str,
     },
     /// Whoever has a certificate as a client could pass for a front proxy.
-    #[error("the authority of front proxies must not be that of clients, too")]
+    #[error("the front proxy CA must differ from the client CA")]
     SharedAuthority,
     /// The parts do not fit together.
-    #[error("the certificate, its key and the client authority do not fit together")]
+    #[error("the certificate, its key and the client CA do not form a valid TLS configuration")]
     Mismatch(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 

@@ -119,7 +119,9 @@ impl Authenticator {
                         let owner = owner.with_audiences(shared);
                         return Ok(Ok(Accepted::from(authenticated(owner))));
                     }
-                    None => reasons.push("the token's audiences are others than those asked for".to_owned()),
+                    None => {
+                        reasons.push("the token's audiences do not match the requested audiences".to_owned())
+                    }
                 },
                 Ok(None) => {}
                 Err(reason) => reasons.push(reason.to_string()),

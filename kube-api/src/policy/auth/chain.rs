@@ -25,7 +25,7 @@ pub enum AuthorizationMode {
 
 /// Another word than the name of a mode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown authorization mode {0:?}: there are Node, RBAC, AlwaysAllow and AlwaysDeny")]
+#[error("unknown authorization mode {0:?}: expected Node, RBAC, AlwaysAllow or AlwaysDeny")]
 pub struct UnknownMode(String);
 
 const NAMES: [(&str, AuthorizationMode); 4] = [

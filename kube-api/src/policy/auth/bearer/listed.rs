@@ -30,10 +30,10 @@ pub enum StaticTokensError {
         found: usize,
     },
     /// A quotation mark stands where none may, or has no other.
-    #[error("line {0}: a quotation mark is out of place")]
+    #[error("line {0}: misplaced quotation mark")]
     Quotes(usize),
     /// There is no key to compare tokens by.
-    #[error("the tokens cannot be kept")]
+    #[error("failed to create the key for hashing tokens")]
     Key(#[source] crate::Error),
 }
 

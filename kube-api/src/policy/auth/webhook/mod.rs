@@ -30,7 +30,7 @@ pub enum ReviewVersion {
 
 /// Another word than the version of a review.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unsupported version {0:?}: there are v1 and v1beta1")]
+#[error("unsupported version {0:?}: expected v1 or v1beta1")]
 pub struct UnknownVersion(String);
 
 impl ReviewVersion {
