@@ -223,7 +223,7 @@ impl Registry {
         Ok(match response.results.pop() {
             _ if response.succeeded => Swap::Done(response.revision),
             Some(OpResult::Range(mut range)) => Swap::Conflict(range.kvs.pop()),
-            _ => return Err(Error::internal("the store answered another operation than was asked")),
+            _ => return Err(Error::internal("the store's response does not match the requested operation")),
         })
     }
 }

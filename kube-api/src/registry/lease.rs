@@ -27,7 +27,7 @@ impl Registry {
                 *self.event_lease.lock() = Some((id, now + SHARED));
                 Ok(id)
             }
-            _ => Err(Error::internal("the store answered another operation than was asked")),
+            _ => Err(Error::internal("the store's response does not match the requested operation")),
         }
     }
 }

@@ -140,7 +140,7 @@ async fn failure(response: Response<NodeBody>) -> Error {
         StatusCode::BAD_REQUEST => Error::BadRequest(said),
         StatusCode::NOT_FOUND => Error::UnknownResource,
         StatusCode::INTERNAL_SERVER_ERROR => Error::Internal(said),
-        _ => Error::Internal(format!("the agent of the node answered {status}: {said}")),
+        _ => Error::Internal(format!("the kubelet responded with {status}: {said}")),
     }
 }
 
@@ -201,7 +201,7 @@ mod tests {
             (400, 400, "why"),
             (404, 404, "the server could not find the requested resource"),
             (500, 500, "Internal error occurred: why"),
-            (401, 500, "Internal error occurred: the agent of the node answered 401 Unauthorized: why"),
+            (401, 500, "Internal error occurred: the kubelet responded with 401 Unauthorized: why"),
         ];
         for (said, code, message) in cases {
             let body = Full::<Bytes>::from("why").map_err(|never| match never {}).boxed_unsync();

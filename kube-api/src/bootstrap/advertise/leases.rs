@@ -54,7 +54,7 @@ pub(super) async fn end(store: &dyn Store, lease: Option<i64>) -> Result<Address
 async fn grant(store: &dyn Store) -> Result<i64> {
     match store.lease(LeaseRequest::Grant { ttl: TTL, id: 0 }).await? {
         LeaseResponse::Granted { id, .. } => Ok(id),
-        _ => Err(Error::internal("the store answered another operation than was asked")),
+        _ => Err(Error::internal("the store's response does not match the requested operation")),
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) struct Direct;
 #[async_trait]
 impl NodeConnector for Direct {
     async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        Err(std::io::Error::other(format!("this server has no way to reach the agent at {node}")))
+        Err(std::io::Error::other(format!("no node connector is configured to reach the kubelet at {node}")))
     }
 
     async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {

@@ -29,7 +29,7 @@ impl TlsConnector {
         let pem = |what| move |_| TlsError::Pem { what };
         let mismatch = |error: rustls::Error| TlsError::Mismatch(error.into());
         let mut roots = rustls::RootCertStore::empty();
-        let ca = CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(pem("the agents' authority"))?;
+        let ca = CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(pem("the kubelet CA"))?;
         roots.add(ca).map_err(mismatch)?;
         let cert = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes())
             .map_err(pem("the client certificate"))?;

@@ -46,7 +46,7 @@ impl Client {
         if reply.status != http::StatusCode::OK {
             return Err(failed(format!("the server answered {}", reply.status)));
         }
-        serde_json::from_slice(&reply.body).map_err(|_| failed("the answer is no JSON".to_owned()))
+        serde_json::from_slice(&reply.body).map_err(|_| failed("the response is not JSON".to_owned()))
     }
 
     async fn get(&self) -> Result<Reply, String> {

@@ -88,7 +88,7 @@ impl Server {
         let accepted = tokio::time::timeout(self.config.handshake_timeout, accepting);
         match self.shutdown.run_until_cancelled(accepted).await? {
             Ok(Ok(stream)) => return Some(stream),
-            Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake"),
+            Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake failed"),
             Err(_) => tracing::debug!(%peer, "TLS handshake timed out"),
         }
         None
@@ -119,7 +119,7 @@ impl Server {
         tokio::select! {
             biased;
             done = connection.as_mut() => return ended(peer, done),
-            () = seat.idle(config.header_timeout, config.idle_timeout) => tracing::debug!(%peer, "idle"),
+            () = seat.idle(config.header_timeout, config.idle_timeout) => tracing::debug!(%peer, "closing idle connection"),
             () = self.shutdown.cancelled() => {}
         }
         connection.as_mut().graceful_shutdown();
@@ -131,6 +131,6 @@ impl Server {
 
 fn ended(peer: SocketAddr, done: Result<(), Failure>) {
     if let Err(error) = done {
-        tracing::debug!(%peer, %error, "connection");
+        tracing::debug!(%peer, %error, "connection failed");
     }
 }

@@ -37,7 +37,7 @@ impl FrontProxies {
     /// [`TlsError`] if a text is malformed, or both have an authority in common: then every client could pass for a proxy.
     pub fn new(ca_pem: &str, client_ca_pem: &str) -> Result<Self, TlsError> {
         let proxies = certificates(ca_pem, "the authority of front proxies")?;
-        let clients = certificates(client_ca_pem, "the client authority")?;
+        let clients = certificates(client_ca_pem, "the client CA")?;
         let keys: Vec<Vec<u8>> = clients.iter().filter_map(|certificate| key(certificate)).collect();
         if proxies.iter().any(|certificate| key(certificate).is_none_or(|key| keys.contains(&key))) {
             return Err(TlsError::SharedAuthority);

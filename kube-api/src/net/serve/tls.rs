@@ -93,7 +93,7 @@ fn limited(
     limits: &TlsLimits,
 ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in self::certificates(client_ca_pem, "the client authority")? {
+    for certificate in self::certificates(client_ca_pem, "the client CA")? {
         roots.add(certificate).map_err(mismatch)?;
     }
     // The provider is named, never a process-wide default: a library must not choose for its user.

@@ -215,7 +215,7 @@ async fn a_review_says_for_whom_a_token_is() {
     for audiences in [&["x"][..], &[]] {
         let refused = review(audiences).await;
         assert_eq!(refused.get("authenticated"), None);
-        assert_eq!(refused["error"], "the token's audiences are others than those asked for");
+        assert_eq!(refused["error"], "the token's audiences do not match the requested audiences");
     }
     let account = site.admin.get(&format!("{ACCOUNTS}/default")).await.ok();
     for (uid, code) in [(account["metadata"]["uid"].clone(), 201), (json!("other"), 409)] {

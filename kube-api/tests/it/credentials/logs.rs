@@ -84,7 +84,7 @@ async fn security_15_no_secret_is_logged() {
         reviewed(&admin.server, shown, &[]).await;
     }
     let logged = log.0.lock().unwrap().clone();
-    assert!(logged.contains("a bearer token was refused"), "{logged}");
+    assert!(logged.contains("bearer token authentication failed"), "{logged}");
     for secret in ["s3cret", head, signature, "0123456789abcdef", "MDEyMzQ1Njc4OWFiY2RlZg"] {
         assert!(!logged.contains(secret), "{secret}");
     }

@@ -96,9 +96,7 @@ fn authorization(user: &Value, dir: &Path) -> Result<Option<HeaderValue>, String
 
 fn tls(cluster: &Value, user: &Value, dir: &Path) -> Result<Arc<ClientConfig>, String> {
     if cluster.get("insecure-skip-tls-verify").is_some_and(|skip| skip == true) {
-        return Err(
-            "insecure-skip-tls-verify: audit events go to nobody who cannot show who they are".to_owned()
-        );
+        return Err("insecure-skip-tls-verify: audit events are not sent to an unverified server".to_owned());
     }
     let builder = trusting(part(dir, cluster, "certificate-authority")?)?;
     let (certificate, key) = (part(dir, user, "client-certificate")?, part(dir, user, "client-key")?);

@@ -12,7 +12,7 @@ pub(super) struct Sealer(Key);
 impl Sealer {
     pub(super) fn new() -> Result<Self> {
         let key = Key::generate(HMAC_SHA256, &SystemRandom::new());
-        key.map(Self).map_err(|_| Error::internal("the system has no randomness"))
+        key.map(Self).map_err(|_| Error::internal("the system's random number generator failed"))
     }
 
     pub(super) fn seal(&self, secret: &str) -> Tag {

@@ -20,7 +20,7 @@ pub(super) async fn ask(client: &Client, review: &Value, timeout: Duration) -> R
         if reply.status.is_success() {
             let answer: Result<Value, _> = serde_json::from_slice(&reply.body);
             let status = answer.ok().and_then(|mut answer| answer.get_mut("status").map(Value::take));
-            return status.ok_or_else(|| "the answer is no review".to_owned());
+            return status.ok_or_else(|| "the response is not a review".to_owned());
         }
         if !passes(reply.status) || attempt >= ATTEMPTS {
             return Err(format!("the server answered {}", reply.status));

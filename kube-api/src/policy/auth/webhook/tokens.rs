@@ -99,7 +99,7 @@ impl TokenAuthenticator for TokenWebhook {
 }
 
 fn unread() -> TokenError {
-    TokenError::Unavailable("the answer is no review".to_owned())
+    TokenError::Unavailable("the response is not a review".to_owned())
 }
 
 /// An object without the fields that are null, which count as absent.
