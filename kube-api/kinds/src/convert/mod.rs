@@ -1,9 +1,10 @@
-//! Several versions of a kind that code alone cannot tell apart.
+//! Conversion between versions of a kind that needs an external converter, such as a conversion webhook.
 //!
-//! Most kinds are rewritten by their [`Strategy`](crate::kinds::Strategy) wherever an object is read or written. A kind whose strategy
-//! names a [`Converter`] is not: objects stay in the version that they were written in, and whoever wants another one asks for it. So
-//! a converter may take its time, and may fail. Nobody waits for it but those who need what it makes; the watch cache of stored objects goes on,
-//! and each other version has a watch cache of its own, which begins when somebody first lists or watches it.
+//! Most kinds are converted by their [`Strategy`](crate::kinds::Strategy) whenever an object is read or written. A kind
+//! whose strategy names a [`Converter`] is not: objects stay in the version they were written in and are converted on
+//! demand. So a converter may be slow, and may fail. Only requests that need its output wait for it; the watch cache of
+//! stored objects keeps running, and every other version has its own watch cache, which starts with the first list or
+//! watch.
 
 use std::fmt::Debug;
 

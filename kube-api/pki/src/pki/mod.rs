@@ -1,9 +1,10 @@
-//! A cluster's certificates: one authority, the identities it signs, the key of service account tokens, and kubeconfigs.
+//! A cluster's PKI: one CA, the certificates it signs, the service account signing key, and kubeconfigs.
 //!
-//! Everything is kept in one folder under the names that `kubeadm` gives it (`ca.crt`, `ca.key`, `sa.key`, `apiserver.crt`, …), so that
-//! separate processes find the same identities. What is missing, or about to expire, is made anew; the authority never is, since
-//! nobody who trusts the old one would trust another. Without `ca.key` (kept elsewhere, or lost) the identities that there are go on
-//! working, and only one that has to be signed fails. Keys are ECDSA P-256, readable by their owner alone, and written whole or not at all.
+//! Everything is kept in one directory under `kubeadm`'s file names (`ca.crt`, `ca.key`, `sa.key`, `apiserver.crt`, …),
+//! so that separate processes find the same identities. Whatever is missing or about to expire is regenerated, except
+//! the CA, since clients that trust the old one would not trust a new one. Without `ca.key` (kept elsewhere, or lost)
+//! existing identities keep working, and only signing a new one fails. Keys are ECDSA P-256, readable only by their
+//! owner, and written atomically.
 //!
 //! ```
 //! use kube_api_pki::pki::{Pki, Subject};

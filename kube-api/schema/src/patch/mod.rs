@@ -1,4 +1,4 @@
-//! The three ways to patch an object.
+//! JSON patch, JSON merge patch and strategic merge patch.
 //!
 //! All of them change a value in memory; decoding, defaulting and validation of the result are the caller's.
 

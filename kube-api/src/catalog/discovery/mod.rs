@@ -1,5 +1,5 @@
-//! What the server serves, as clients ask for it: `/api`, `/apis`, the resources of one version, and all of it at once
-//! (aggregated discovery). Everything is derived from [`Kinds`]; the caller keeps the answers for as long as the table lives.
+//! API discovery: `/api`, `/apis`, the resources of one group version, and aggregated discovery. Everything is derived
+//! from [`Kinds`]; the caller caches the responses for as long as that table lives.
 
 use kube_api_kinds::kinds::{GroupVersion, Kind, Kinds, Scope, Subresource};
 use serde_json::{Value, json};

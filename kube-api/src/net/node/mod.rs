@@ -1,16 +1,18 @@
-//! The way from the API server to a node's agent: logs, exec, attach, port-forward.
+//! Connections from the API server to the kubelet: logs, exec, attach, port-forward.
 //!
-//! [`forward`] hands a request on to the agent of a node over a connection that a [`NodeConnector`] makes.
+//! [`forward`] proxies a request to a kubelet over a connection that a [`NodeConnector`] opens.
 //!
-//! A request for an upgrade, to a WebSocket or to SPDY/3.1 and nothing else, becomes a pipe of bytes that nobody in between reads, once the
-//! agent has answered 101 and named the same protocol. A WebSocket that offers `SPDY/3.1+NAME.k8s.io`, as kubectl does for ports, ends here:
-//! its messages carry SPDY, and that is what the agent speaks. Any other answer ends the caller's connection, so that nothing pipelined behind the
-//! request can reach the agent: an error of the agent is handed back in its words, and what is no error either is one.
+//! An upgrade request, to WebSocket or SPDY/3.1 only, becomes an opaque byte stream once the kubelet has responded with
+//! 101 and the same protocol. A WebSocket that offers `SPDY/3.1+NAME.k8s.io`, as kubectl does for port-forward, is
+//! terminated here: its messages tunnel SPDY, which is what the kubelet speaks. Any other response closes the caller's
+//! connection, so that nothing pipelined behind the request can reach the kubelet: a kubelet's error is returned with
+//! its message, and any other response becomes an error.
 //!
-//! Redirects are neither followed nor handed back: an agent has no business sending anybody anywhere.
+//! Redirects are neither followed nor returned: a kubelet has no reason to redirect anybody.
 //!
-//! Requests for pods and for other ports of nodes are passed on as they are, upgrades too, and so are the answers. They go to no address that
-//! means something else here than it does in the cluster: loopback, link-local, multicast.
+//! Requests for pods and for other ports of nodes are proxied unchanged, upgrades included, and so are the responses.
+//! They are never sent to an address that means something else here than in the cluster: loopback, link-local,
+//! multicast.
 
 mod direct;
 mod forward;

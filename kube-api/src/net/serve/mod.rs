@@ -1,12 +1,14 @@
 //! The glue between a listener and a service: TLS, HTTP/1.1 and HTTP/2, upgrades, limits, graceful shutdown.
 //!
-//! The caller owns the listener and decides when to stop. A client that presents a certificate of the configured authority reaches the
-//! service with a [`ClientCertificate`] among the request's extensions; one that presents a certificate of another authority is
-//! refused by TLS; one without reaches the service without. [`FrontProxies`] are clients of a second authority.
+//! The caller owns the listener and decides when to stop. A client that presents a certificate from the configured CA
+//! reaches the service with a [`ClientCertificate`] among the request's extensions; a certificate from another CA fails
+//! the TLS handshake; a client with no certificate reaches the service without the extension. [`FrontProxies`] are
+//! clients of a second CA.
 //!
-//! Whoever connects and asks nothing locks nobody out: handshakes, heads and pauses between requests have their times, and when there
-//! are as many connections as [`ServeConfig`] allows, one without a request gives up its place to the next client. A watch or an exec
-//! session is a request for as long as it lasts. A connection that was upgraded (an exec session) does not count among them any more.
+//! Idle clients cannot lock others out: handshakes, request headers and pauses between requests have timeouts, and at
+//! the connection limit of [`ServeConfig`] an idle connection is closed to make room for the next client. A watch or an
+//! exec session is an active request for as long as it lasts. An upgraded connection (an exec session) no longer counts
+//! toward the limit.
 
 mod certificate;
 mod config;

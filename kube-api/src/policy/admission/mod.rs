@@ -1,8 +1,8 @@
-//! What is decided about a write between authorization and validation.
+//! Admission control: the checks on a write between authorization and validation.
 //!
-//! A chain of [`Admission`] steps: each may change the new object, then, when it is complete, each may refuse it. Those that objects of the
-//! cluster describe come last: mutating policies and webhooks, then validating policies and webhooks. If one of them changes the object, all steps
-//! see it once more.
+//! A chain of [`Admission`] plugins: each may mutate the new object, then, once it is complete, each may reject it.
+//! Those configured by API objects come last: mutating policies and webhooks, then validating policies and webhooks. If
+//! one of them mutates the object, all plugins are reinvoked once.
 
 mod admin_access;
 mod certificate;

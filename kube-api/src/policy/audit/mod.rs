@@ -1,7 +1,7 @@
-//! Who did what: an event for every request that a policy names.
+//! Audit logging: an event for every request that the audit policy matches.
 //!
-//! A [`Policy`] is a file of `audit.k8s.io/v1`. What it wants goes to an [`AuditSink`]: a log file ([`log`]), an HTTP server
-//! ([`webhook`]), several of them (a `Vec`), or one of your own.
+//! A [`Policy`] is an `audit.k8s.io/v1` file. The events it selects go to an [`AuditSink`]: a log file ([`log`]), an
+//! HTTP server ([`webhook`]), several sinks (a `Vec`), or one of your own.
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -22,16 +22,18 @@
 //! ```
 //!
 //! # Rules
-//! - An event is made when a request has been received, when the answer to a long one begins, and when an answer is complete; also when the
-//!   client has gone meanwhile. A session over an upgraded connection is complete for the log when it has begun.
-//! - Nobody is let in unseen: who is refused because nobody knows them is in the log with what they have tried.
-//! - What is lost is counted (`apiserver_audit_error_total`) and said in the server's own log, without the event.
-//! - No secret is in an event, whatever the policy says: those about Secrets, tokens and their reviews have the level `Metadata` at most, and
-//!   an access token in an address is left out. A stock server writes them if it is told to.
-//! - Whatever waits is bounded in bytes ([`Delivery`]), and so is what an event has of an answer.
+//! - An event is emitted when a request is received, when the response to a long-running request starts, and when a
+//!   response is complete, even if the client has disconnected. A session over an upgraded connection is logged as
+//!   complete once it has started.
+//! - Requests that fail authentication are logged too, with what they attempted.
+//! - Lost events are counted (`apiserver_audit_error_total`) and reported in the server's own log, without their
+//!   content.
+//! - Events contain no secrets, whatever the policy says: those about Secrets, tokens and token reviews have the level
+//!   `Metadata` at most, and an access token in a URL is omitted. Upstream logs them if the policy says so.
+//! - Buffers are bounded in bytes ([`Delivery`]), and so is the part of a response that an event holds.
 //!
 //! # Limits
-//! - Of a webhook's kubeconfig, a proxy, another name of the server for TLS and a program for credentials are not looked at.
+//! - In a webhook's kubeconfig, a proxy, a TLS server name and an exec credential plugin are ignored.
 
 mod delivery;
 mod event;

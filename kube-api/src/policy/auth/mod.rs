@@ -1,7 +1,7 @@
-//! Who asks, and may they.
+//! Authentication and authorization.
 //!
-//! An [`Authorizer`] decides about every request. Without a choice it is the [`SystemAuthorizer`], which knows the cluster's own parts;
-//! [`crate::Builder::authorization`] turns on those that a stock server has:
+//! An [`Authorizer`] decides on every request. The default is the [`SystemAuthorizer`], which knows the cluster's own
+//! components; [`crate::Builder::authorization`] enables upstream's authorizers:
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,24 +20,26 @@
 //! ```
 //!
 //! # Rules
-//! - Who somebody is says a client certificate, or a bearer token that a service account, a Secret for new nodes, a file ([`StaticTokens`]),
-//!   an OpenID Connect provider ([`OidcUsers`]) or another server ([`TokenWebhook`]) knows: see [`Authentication`].
-//! - Tokens are kept nowhere but as hashes, and never logged.
-//! - A request with `Impersonate-…` headers (`kubectl --as`) is made for whom they name if the caller may `impersonate` all of it, also from
-//!   this process.
-//! - Who decides stands in one list ([`Builder::authorizers`](crate::Builder::authorizers)), servers that are asked ([`WebhookAuthorizer`])
-//!   and authorizers of your own among those above.
-//! - A change of a role or binding counts for requests that come some milliseconds later, and needs no restart.
-//! - With roles, nobody grants more than they have, unless they may `escalate` or `bind`. Aggregated roles are filled by this server.
-//! - With the node authorizer, what the agent of a node writes is checked as well.
+//! - Users authenticate with a client certificate or a bearer token: a service account token, a bootstrap token, or one
+//!   known to a token file ([`StaticTokens`]), an OpenID Connect provider ([`OidcUsers`]) or a webhook
+//!   ([`TokenWebhook`]). See [`Authentication`].
+//! - Tokens are kept only as hashes, and never logged.
+//! - A request with `Impersonate-…` headers (`kubectl --as`) runs as the identity they name if the caller may
+//!   `impersonate` every part of it. This holds for in-process requests too.
+//! - Authorizers form one chain ([`Builder::authorizers`](crate::Builder::authorizers)), in which webhooks
+//!   ([`WebhookAuthorizer`]) and custom authorizers can be mixed with those above.
+//! - A change to a role or binding takes effect within milliseconds, without a restart.
+//! - With RBAC, users cannot grant permissions they do not hold, unless they may `escalate` or `bind`. This server
+//!   fills in aggregated ClusterRoles.
+//! - With the node authorizer, a kubelet's writes are checked as well.
 //!
 //! # Limits
-//! - [`AuthenticationFile`] and [`AuthorizationFile`] take effect when they change, and the kubeconfigs that they name are read then; tokens
-//!   and rules of other files are read once, at the start. Claims of a token that lie on another server are not fetched.
-//! - Servers that are asked are called over https, whose certificates are always checked; a kubeconfig that wants a proxy or a program for
-//!   its credentials is refused.
+//! - [`AuthenticationFile`] and [`AuthorizationFile`] are reloaded when they change, along with the kubeconfigs they
+//!   name; other token and policy files are read once, at startup. Distributed claims of a token are not fetched.
+//! - Webhooks are called over HTTPS, and their certificates are always verified; a kubeconfig that asks for a proxy or
+//!   an exec credential plugin is rejected.
 //! - Signatures on the curve P-521 (`ES512`) are not verified.
-//! - Of selectors, those of fields reach an authorizer, and those of labels do not.
+//! - Authorizers see field selectors, but not label selectors.
 
 mod abac;
 mod account;

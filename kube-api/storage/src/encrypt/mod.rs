@@ -4,15 +4,15 @@
 //! the same prefixes and authenticated data (the key in the store), so that either server reads what the other has written there.
 //!
 //! # Rules
-//! - The first provider of a resource writes, all of them read. To take a new key into use, put it first; to encrypt anew what is stored, write
-//!   the objects again as they are.
-//! - What was stored plainly stays readable as long as `identity` is among the providers.
-//! - What cannot be decrypted is an error for whoever reads it, also in a list, and never counts as absent. With
+//! - The first provider of a resource encrypts, and all of them decrypt. To rotate to a new key, put it first; to
+//!   re-encrypt stored objects, write them back unchanged.
+//! - Plaintext values stay readable as long as `identity` is among the providers.
+//! - A value that cannot be decrypted is an error on every read, lists included, and never counts as absent. With
 //!   `Builder::require_decryptable` a server that lacks a key does not start.
-//! - `aesgcm` and `kms` notice when a value was moved to another key of the store; `aescbc` and `secretbox` do not, and `aescbc` does not notice
-//!   every change either.
-//! - Keys of a key management service are asked for over its socket (API version 2 only). While it is gone, everything stays readable that was
-//!   read or written before, and writes go on for three minutes.
+//! - `aesgcm` and `kms` detect a value that was moved to another store key; `aescbc` and `secretbox` do not, and
+//!   `aescbc` does not detect every modification either.
+//! - A KMS plugin is called over its socket (KMS v2 only). While it is unavailable, everything that was read or written
+//!   before stays readable, and writes continue for three minutes.
 
 mod aes;
 mod chain;

@@ -1,4 +1,4 @@
-//! What a request asks for: its address, its parameters and what it accepts.
+//! Request parsing: the URL path, query parameters and accepted media types.
 
 mod accept;
 mod info;
