@@ -33,7 +33,7 @@ impl Dated {
         self.between(b"", b"")
     }
 
-    /// The same with something before and after it.
+    /// The bytes in one piece, between a prefix and a suffix.
     pub fn between(&self, before: &[u8], after: &[u8]) -> Bytes {
         let mut out = Vec::with_capacity(before.len() + self.length() + after.len());
         out.extend_from_slice(before);

@@ -26,7 +26,7 @@ pub fn encode(object: &Value) -> Result<Bytes> {
     encode_owned(object, "")
 }
 
-/// The same with the text of its `managedFields`, if it has them apart.
+/// Encodes an object for the store, with the text of its `managedFields` if they are kept separately.
 pub fn encode_owned(object: &Value, owners: &str) -> Result<Bytes> {
     let map = object.as_object().ok_or_else(|| Error::internal("not an object"))?;
     let mut out = Vec::with_capacity(4096 + owners.len());

@@ -117,35 +117,38 @@ impl Builder {
         self
     }
 
-    /// Who is recognized, and by what. Default: [`Authentication::default`].
+    /// How requests are authenticated. Default: [`Authentication::default`].
     #[must_use]
     pub fn authentication(mut self, authentication: Authentication) -> Self {
         self.authentication = authentication;
         self
     }
 
-    /// Who may do what. Default: [`SystemAuthorizer`](crate::policy::auth::SystemAuthorizer).
+    /// Sets the authorizer. Default: [`SystemAuthorizer`](crate::policy::auth::SystemAuthorizer).
     #[must_use]
     pub fn authorizer(mut self, authorizer: Arc<dyn Authorizer>) -> Self {
         self.authorizer = Some(authorizer);
         self
     }
 
-    /// Which of the authorizers that a stock server has decide, one after another until one says yes; one of [`Builder::authorizer`] is asked
-    /// before them. With [`AuthorizationMode::Rbac`] the server makes the roles and bindings that every cluster has. Default: none.
+    /// Enables upstream's authorization modes, tried in order until one allows the request; an authorizer set with
+    /// [`Builder::authorizer`] runs before them. With [`AuthorizationMode::Rbac`] the server creates the default roles
+    /// and bindings. Default: none.
+    #[doc(alias = "authorization_mode")]
     #[must_use]
     pub fn authorization(self, modes: impl IntoIterator<Item = AuthorizationMode>) -> Self {
         self.authorizers(modes.into_iter().map(AuthorizationStep::from))
     }
 
-    /// The same with others among them, each at its place.
+    /// Sets the authorizer chain, in order: upstream's modes mixed with other authorizers.
     #[must_use]
     pub fn authorizers(mut self, steps: impl IntoIterator<Item = AuthorizationStep>) -> Self {
         self.steps = steps.into_iter().collect();
         self
     }
 
-    /// The same by a file that may change while the server runs.
+    /// Takes the authorizer chain from a configuration file, which is reloaded when it changes.
+    #[doc(alias = "authorization_config")]
     #[must_use]
     pub fn authorization_file(mut self, file: AuthorizationFile) -> Self {
         self.steps.clone_from(&file.authorizers);
@@ -153,68 +156,77 @@ impl Builder {
         self
     }
 
-    /// Another admission step, after the built-in ones and before policies and webhooks.
+    /// Adds an admission plugin, after the built-in ones and before policies and webhooks.
     #[must_use]
     pub fn admission(mut self, step: Arc<dyn Admission>) -> Self {
         self.admission.own.push(step);
         self
     }
 
-    /// The same before the step of this name: one of upstream's plugins, as `ServiceAccount` or `ValidatingAdmissionPolicy` (which is after
-    /// everything that changes objects), or one of the program's own. [`Builder::build`] lists the names if there is no such step.
+    /// Adds an admission plugin before the one with this name: one of upstream's, such as `ServiceAccount` or
+    /// `ValidatingAdmissionPolicy` (which runs after all mutating plugins), or a custom one. [`Builder::build`] lists
+    /// the names if there is no such plugin.
     #[must_use]
     pub fn admission_before(mut self, name: impl Into<String>, step: Arc<dyn Admission>) -> Self {
         self.admission.placed.push((name.into(), step));
         self
     }
 
-    /// Which of upstream's admission plugins there are. Default: those of a stock server.
+    /// Which of upstream's admission plugins are enabled. Default: upstream's defaults.
     #[must_use]
     pub fn admission_config(mut self, config: AdmissionConfig) -> Self {
         self.admission.config = config;
         self
     }
 
-    /// The standards that pods keep to. Default: what the labels of their namespaces say.
+    /// Configures Pod Security admission. Default: what the labels of each namespace say.
     #[must_use]
     pub fn pod_security(mut self, standards: PodSecurityConfig) -> Self {
         self.admission.standards = standards;
         self
     }
 
-    /// How to reach the agents of nodes for logs, exec, attach and port-forward. Default: not at all.
+    /// How to reach kubelets for logs, exec, attach and port-forward. Default: they are unreachable.
+    #[doc(alias = "kubelet_client")]
     #[must_use]
     pub fn node_connector(mut self, nodes: Arc<dyn NodeConnector>) -> Self {
         self.nodes = Some(nodes);
         self
     }
 
-    /// What this server shows to aggregated ones, so that they believe it who asks: a client certificate of their request-header authority.
-    /// Default: nothing, and they refuse whatever needs rights.
+    /// The client certificate that this server presents to aggregated API servers so that they trust its identity
+    /// headers; it must be signed by their request-header CA. Default: none, and they reject every request that needs
+    /// permissions.
     #[must_use]
     pub fn proxy_client(mut self, identity: Identity) -> Self {
         self.proxy_client = Some(identity);
         self
     }
 
-    /// The authority of client certificates, PEM. Aggregated servers are told by the ConfigMap `kube-system/extension-apiserver-authentication`,
-    /// so that they know the same clients. Default: none.
+    /// The client CA, as PEM. It is published to aggregated API servers in the ConfigMap
+    /// `kube-system/extension-apiserver-authentication`, so that they authenticate the same clients. Default: none.
+    #[doc(alias = "client_ca")]
     #[must_use]
     pub fn client_authority(mut self, ca_pem: impl Into<String>) -> Self {
         self.trust.client_ca = ca_pem.into();
         self
     }
 
-    /// The same where it may change: [`ServeConfig::client_ca`](crate::net::serve::ServeConfig::client_ca) is what new connections go by.
+    /// Sets a client CA that may change at runtime:
+    /// [`ServeConfig::client_ca`](crate::net::serve::ServeConfig::client_ca) is the one that new connections are
+    /// verified against.
+    #[doc(alias = "client_ca")]
     #[must_use]
     pub fn client_authorities(mut self, authorities: watch::Receiver<Arc<str>>) -> Self {
         self.trust.client_cas = Some(authorities);
         self
     }
 
-    /// Which of the headers of front proxies count, and of which proxies. They reach this server by
-    /// [`ServeConfig::front_proxies`](crate::net::serve::ServeConfig::front_proxies); aggregated servers are told to believe the same ones, and so
-    /// [`Builder::proxy_client`] should be of that authority. Default: no front proxies.
+    /// Request-header authentication: which headers are trusted, and from which front proxies. They reach this server
+    /// through [`ServeConfig::front_proxies`](crate::net::serve::ServeConfig::front_proxies); aggregated API servers
+    /// are told to trust the same proxies, so [`Builder::proxy_client`] should be signed by that CA. Default: no front
+    /// proxies.
+    #[doc(alias = "requestheader")]
     #[must_use]
     pub fn front_proxies(mut self, proxies: &FrontProxies, headers: RequestHeaders) -> Self {
         self.trust.proxies = Some((proxies.clone(), headers.clone()));
@@ -237,7 +249,7 @@ impl Builder {
         self
     }
 
-    /// Tells this sink who does what, as far as the policy wants it. Default: nobody is told.
+    /// Sends the audit events that the policy selects to this sink. Default: no audit logging.
     #[must_use]
     pub fn audit(mut self, policy: Policy, sink: Arc<dyn AuditSink>) -> Self {
         self.audit = Some((policy, sink));
@@ -258,16 +270,19 @@ impl Builder {
         self
     }
 
-    /// Lets `FlowSchema`s and `PriorityLevelConfiguration`s decide who is answered when there are too many requests, and makes those that
-    /// every cluster has. [`Config::max_requests_inflight`] and [`Config::max_mutating_requests_inflight`] together are the places that are
-    /// shared then. Default: each of the two is a limit, and whoever comes later is refused.
+    /// Enables API Priority and Fairness: `FlowSchema`s and `PriorityLevelConfiguration`s decide which requests are
+    /// served under overload, and the default ones are created. The sum of [`Config::max_requests_inflight`] and
+    /// [`Config::max_mutating_requests_inflight`] is then the number of seats to share. Default: each of the two is a
+    /// limit, and requests beyond it are rejected.
+    #[doc(alias = "APF")]
     #[must_use]
     pub fn priority_and_fairness(mut self) -> Self {
         self.has_flow = true;
         self
     }
 
-    /// Which servers the Service `kubernetes` leads to, if there are several over one store. Default: [`EndpointReconciler::Lease`].
+    /// How the endpoints of the Service `kubernetes` are maintained when several servers share one store. Default:
+    /// [`EndpointReconciler::Lease`].
     #[must_use]
     pub fn endpoint_reconciler(mut self, endpoints: EndpointReconciler) -> Self {
         self.endpoints = endpoints;

@@ -70,10 +70,11 @@ pub struct Config {
     pub watch_queue: usize,
     /// How many bytes they may have together; more and the watcher is cut, too. Default: 64 MiB.
     pub watch_queue_bytes: usize,
-    /// Requests that only read and are answered at once; 0 for any number. Watches, logs and sessions do not count, callers in the same
-    /// process are never refused, and neither is the group `system:masters`. Default: 400.
+    /// Maximum number of read-only requests in flight; 0 for no limit. Watches, logs and streaming sessions do not
+    /// count, and neither in-process callers nor the group `system:masters` are ever rejected. Default: 400.
     pub max_requests_inflight: usize,
-    /// The same for all other requests. Default: 200.
+    /// Maximum number of mutating requests in flight, with the same exemptions as for read-only requests; 0 for no
+    /// limit. Default: 200.
     pub max_mutating_requests_inflight: usize,
     /// How often watchers that allow it get a bookmark. Default: 60 s.
     pub bookmark_interval: Duration,

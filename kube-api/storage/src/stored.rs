@@ -42,7 +42,7 @@ impl Stored {
         Ok(value)
     }
 
-    /// The same with the object as a converter has rewritten it.
+    /// Replaces the object with its converted form.
     pub fn with(self, converted: Bytes) -> Self {
         Self { converted: Some(converted), ..self }
     }

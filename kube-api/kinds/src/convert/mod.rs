@@ -48,7 +48,7 @@ pub async fn all(
     Ok(converted)
 }
 
-/// The same for one object.
+/// Converts a single object.
 #[doc(hidden)]
 pub async fn one(
     converter: &dyn Converter,

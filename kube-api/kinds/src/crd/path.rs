@@ -76,7 +76,7 @@ impl Path {
         self.0.iter().fold(vec![value], follow)
     }
 
-    /// The same place as a JSON pointer, if it leads through names alone.
+    /// This path as a JSON pointer, if it consists of field names only.
     pub fn pointer(&self) -> Option<String> {
         let names = self.0.iter().map(|step| match step {
             Step::Field(name) => Some(format!("/{}", name.replace('~', "~0").replace('/', "~1"))),

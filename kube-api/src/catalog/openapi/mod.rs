@@ -125,7 +125,7 @@ impl OpenApi {
         })
     }
 
-    /// The same as protobuf (`openapi.v2.Document` of gnostic), under the same hash.
+    /// The OpenAPI v2 document as protobuf (gnostic's `openapi.v2.Document`), with the same hash as its JSON form.
     pub fn v2_protobuf(&self) -> &Document {
         self.v2_protobuf.get_or_init(|| {
             let Document { bytes, hash } = self.v2();

@@ -27,7 +27,7 @@ pub struct AdmissionConfig {
     pub allow_privileged: bool,
     /// Seconds that a pod stays on a node that is not ready, unless it says otherwise. Default: 300.
     pub not_ready_seconds: i64,
-    /// The same for a node that cannot be reached. Default: 300.
+    /// Seconds that a pod tolerates an unreachable node, unless it says otherwise. Default: 300.
     pub unreachable_seconds: i64,
 }
 

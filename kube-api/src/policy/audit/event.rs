@@ -45,7 +45,7 @@ pub enum Stage {
 pub struct Event {
     /// How much it tells.
     pub level: Level,
-    /// The same for all events of one request, and in the header `Audit-Id` of its answer.
+    /// The audit ID, shared by all events of one request and sent in the `Audit-Id` response header.
     #[serde(rename = "auditID")]
     pub audit_id: String,
     /// When in the request's life it was made.
@@ -132,10 +132,10 @@ pub struct ResponseStatus {
     /// What went wrong, for people.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// The same in a word.
+    /// The machine-readable reason for the failure.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// And in detail.
+    /// The details of the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub details: Option<Value>,
     /// The HTTP status code; 0 before there is one.

@@ -33,8 +33,8 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
     /// Decides on one request.
     async fn authorize(&self, attributes: &Attributes) -> Decision;
 
-    /// The same for those who can deny, give a reason for a yes, or look at selectors. This is what the server asks; by default it is
-    /// [`Authorizer::authorize`] that answers.
+    /// Authorizes a request, for authorizers that can deny, give a reason for allowing, or inspect selectors. This is
+    /// the method that the server calls; by default it delegates to [`Authorizer::authorize`].
     async fn judge(&self, question: &Question) -> Verdict {
         self.authorize(&question.attributes).await.into()
     }

@@ -161,7 +161,8 @@ impl Cache {
         self.0.state.lock().near(key)
     }
 
-    /// The same for all objects below a prefix, with their keys.
+    /// All objects below a prefix, with their keys, including all of this server's writes; `None`: only the store can
+    /// tell.
     pub fn all_near(&self, prefix: &Bytes) -> Option<Vec<(Bytes, Dated)>> {
         self.0.state.lock().all_near(prefix)
     }

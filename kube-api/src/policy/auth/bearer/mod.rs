@@ -46,7 +46,7 @@ impl TokenOwner {
         Self { user, audiences: None }
     }
 
-    /// The same for a token that is meant for these audiences.
+    /// Sets the audiences that the token is valid for.
     #[must_use]
     pub fn with_audiences(self, audiences: Vec<String>) -> Self {
         Self { audiences: Some(audiences), ..self }
