@@ -46,7 +46,7 @@ fn addressed(name: &str, mut complaints: Vec<String>) -> Vec<String> {
     complaints
 }
 
-/// `message (e.g. 'a',  or 'b', regex used for validation is '…')`: how complaints about patterns end.
+/// `message (e.g. 'a',  or 'b', regex used for validation is '…')`: how validation errors about patterns end.
 pub fn pattern_complaint(message: &str, pattern: &str, examples: &[&str]) -> String {
     if examples.is_empty() {
         return format!("{message} (regex used for validation is '{pattern}')");

@@ -105,9 +105,10 @@ impl Inner {
         }
         let node = self.registry.lookup("", "nodes", "", node_name).await?;
         let node = node.ok_or_else(|| Error::NotFound(Target::new("", "nodes", node_name)))?;
-        let connector = self.nodes.as_deref().ok_or_else(|| {
-            Error::Unavailable("this server has no way to reach the agents of nodes".to_owned())
-        })?;
+        let connector = self
+            .nodes
+            .as_deref()
+            .ok_or_else(|| Error::Unavailable("this server has no way to reach kubelets".to_owned()))?;
         let request = Request::from_parts(parts, body);
         let agent = address(&node, node_name, &self.registry.config.node_address_types)?;
         let response = forward(connector, &agent, &path, request).await.map_err(refused)?;

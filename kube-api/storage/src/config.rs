@@ -82,7 +82,7 @@ pub struct Config {
     pub event_ttl: Duration,
     /// Bodies from this size on are compressed for clients that accept it, in bytes. Default: 128 KiB.
     pub gzip_from_bytes: usize,
-    /// Which of a node's addresses leads to its agent, the first that it has. Default: `InternalIP`, `Hostname`, `ExternalIP`.
+    /// Which of a node's addresses leads to its kubelet, the first that it has. Default: `InternalIP`, `Hostname`, `ExternalIP`.
     pub node_address_types: Vec<String>,
     /// Whether webhooks and aggregated servers are dialled at an endpoint of their Service instead of its address, for a machine without a
     /// proxy for Services. Default: no.

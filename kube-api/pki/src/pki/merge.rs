@@ -40,7 +40,7 @@ impl Entry {
 /// current one. Answers YAML.
 ///
 /// All else stays, other clusters and unknown fields included; comments go, as they do when `kubectl config` writes. A cluster that is
-/// in there already, which its authority tells, is brought up to date in its place. If another one has its name, it gets a number.
+/// in there already, which its CA tells, is brought up to date in its place. If another one has its name, it gets a number.
 ///
 /// # Errors
 /// [`KubeconfigError`] for a text that is something else, and better left alone.

@@ -88,7 +88,7 @@ pub struct Pki {
 }
 
 impl Pki {
-    /// Opens the folder `dir`, making it with a new authority if it is empty. `now` decides what has expired.
+    /// Opens the folder `dir`, making it with a new CA if it is empty. `now` decides what has expired.
     ///
     /// # Errors
     /// [`PkiError`], naming the file.
@@ -112,7 +112,7 @@ impl Pki {
         &self.dir
     }
 
-    /// The authority's certificate, PEM.
+    /// The CA's certificate, PEM.
     pub fn ca_pem(&self) -> &str {
         self.authority.cert_pem()
     }

@@ -14,14 +14,14 @@ use hyper_util::rt::TokioIo;
 use super::upgrade::Upgrade;
 use super::{Connection, NodeAddress, NodeConnector, NodeError, tunnel};
 
-/// An agent's answer as it arrives.
+/// A kubelet's response as it arrives.
 pub type NodeBody = UnsyncBoxBody<Bytes, hyper::Error>;
 
-/// Hands `request` on to the agent at `node` as `path` (path and query) and returns its answer. The caller has authorized the request;
+/// Hands `request` on to the kubelet at `node` as `path` (path and query) and returns its response. The caller has authorized the request;
 /// what authenticated it is not passed on. See [the module's documentation](super) for upgrades and redirects.
 ///
 /// # Errors
-/// [`NodeError`] if the request is for an upgrade that can't be had, the agent can't be reached, gives no answer or one that must not be
+/// [`NodeError`] if the request is for an upgrade that can't be had, the kubelet can't be reached, gives no response or one that must not be
 /// passed on.
 pub async fn forward<B>(
     connector: &dyn NodeConnector,

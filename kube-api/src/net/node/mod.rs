@@ -39,14 +39,14 @@ pub use tls::TlsConnector;
 pub(crate) use unchecked::anybody;
 pub(crate) use upgrade::{TOKEN as TOKEN_PROTOCOL, drop_token, is_asked as asks_for_upgrade};
 
-/// Where a node's agent listens.
+/// Where a node's kubelet listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
     /// The node's name.
     pub name: String,
     /// An IP address or a host name.
     pub host: String,
-    /// The agent's port.
+    /// The kubelet's port.
     pub port: u16,
 }
 
@@ -59,12 +59,12 @@ impl fmt::Display for NodeAddress {
     }
 }
 
-/// A byte stream to an agent.
+/// A byte stream to a kubelet.
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
-/// Makes connections to the agents of nodes, secured and authenticated as they want it. [`TlsConnector`] dials them; a cluster in one
+/// Makes connections to kubelets, secured and authenticated as they want it. [`TlsConnector`] dials them; a cluster in one
 /// process can hand out one end of a [`tokio::io::duplex`] instead.
 ///
 /// A connection carries one request. Dropping the future abandons the attempt.

@@ -15,13 +15,13 @@ use crate::net::serve::TlsError;
 /// How long an agent may take to accept a connection and prove who it is.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Dials agents over TCP and TLS, with a client certificate, and checks that their certificate is for the address dialled.
+/// Dials kubelets over TCP and TLS, with a client certificate, and checks that their certificate is for the address dialled.
 pub struct TlsConnector {
     tls: tokio_rustls::TlsConnector,
 }
 
 impl TlsConnector {
-    /// A connector that shows `identity` and trusts agents whose certificate the authority `ca_pem` signed.
+    /// A connector that shows `identity` and trusts kubelets whose certificate the CA `ca_pem` signed.
     ///
     /// # Errors
     /// [`TlsError`] if the PEM texts are malformed or do not belong together.

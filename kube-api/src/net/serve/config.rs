@@ -42,7 +42,7 @@ pub struct ServeConfig {
     /// The TLS configuration of new connections at any time, in the place of the one that [`super::serve`] is given; [`super::TlsFiles`]
     /// has one. Default: none.
     pub tls: Option<watch::Receiver<Arc<rustls::ServerConfig>>>,
-    /// The authority of clients at any time, PEM, for [`Builder::client_authorities`](crate::Builder::client_authorities); it has no effect on
+    /// The client CA at any time, PEM, for [`Builder::client_authorities`](crate::Builder::client_authorities); it has no effect on
     /// connections. [`super::TlsFiles`] has one. Default: none.
     pub client_ca: Option<watch::Receiver<Arc<str>>>,
 }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::{FrontProxies, ServeConfig, TlsError, TlsLimits};
 
-/// Where a server's certificate and the authorities of its clients are, PEM. New connections get what the files say at the moment, a few seconds
+/// Where a server's certificate and the CAs of its clients are, PEM. New connections get what the files say at the moment, a few seconds
 /// later; files that do not fit together leave everything as it was.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -18,9 +18,9 @@ pub struct TlsFiles {
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// The authority of clients.
+    /// The client CA.
     pub client_ca: PathBuf,
-    /// The authority of front proxies. Default: there are none.
+    /// The front proxy CA. Default: there are none.
     pub proxies_ca: Option<PathBuf>,
     /// What clients may use. Default: all that is safe.
     pub limits: TlsLimits,
@@ -44,7 +44,7 @@ fn authority([_, _, client_ca, _]: &Texts) -> Arc<str> {
 }
 
 impl TlsFiles {
-    /// A server with this identity, for clients of this authority.
+    /// A server with this identity, for clients of this CA.
     pub fn new(
         certificate: impl Into<PathBuf>,
         key: impl Into<PathBuf>,

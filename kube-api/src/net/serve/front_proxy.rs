@@ -13,7 +13,7 @@ use super::tls::certificates;
 use super::{TlsError, tls_config};
 
 /// Front proxies: clients that have found out themselves for whom a request is, and say so in its headers. They have certificates of an
-/// authority of their own, whose certificates make nobody a user.
+/// CA of their own, whose certificates make nobody a user.
 #[derive(Clone)]
 pub struct FrontProxies(Arc<RwLock<Authorities>>);
 
@@ -31,10 +31,10 @@ impl fmt::Debug for FrontProxies {
 }
 
 impl FrontProxies {
-    /// Those of the authority `ca_pem`, beside the clients of `client_ca_pem`.
+    /// Those of the CA `ca_pem`, beside the clients of `client_ca_pem`.
     ///
     /// # Errors
-    /// [`TlsError`] if a text is malformed, or both have an authority in common: then every client could pass for a proxy.
+    /// [`TlsError`] if a text is malformed, or both have a CA in common: then every client could pass for a proxy.
     pub fn new(ca_pem: &str, client_ca_pem: &str) -> Result<Self, TlsError> {
         let proxies = certificates(ca_pem, "the authority of front proxies")?;
         let clients = certificates(client_ca_pem, "the client CA")?;

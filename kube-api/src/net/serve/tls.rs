@@ -27,7 +27,7 @@ pub enum TlsError {
     Mismatch(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// A server's TLS configuration: its identity, and the authority (PEM) of client certificates, which stay optional. Offers HTTP/2
+/// A server's TLS configuration: its identity, and the CA (PEM) of client certificates, which stay optional. Offers HTTP/2
 /// and HTTP/1.1.
 ///
 /// # Errors
@@ -79,7 +79,7 @@ impl TlsLimits {
 /// [`tls_config`] for a server whose certificate changes while it runs: `certificates` is asked at each handshake.
 ///
 /// # Errors
-/// [`TlsError`] if the authority is malformed.
+/// [`TlsError`] if the CA is malformed.
 pub fn tls_config_with(
     certificates: Arc<dyn ResolvesServerCert>,
     client_ca_pem: &str,

@@ -18,7 +18,7 @@ const ABSENT: &str = "AlwaysAdmit AlwaysDeny EventRateLimit ImagePolicyWebhook N
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AdmissionConfig {
-    /// Plugins beside those that a stock server has by default (and `NodeRestriction`, which comes with the node authorizer):
+    /// Plugins beside those that an upstream server has by default (and `NodeRestriction`, which comes with the node authorizer):
     /// `AlwaysPullImages`, `DenyServiceExternalIPs`, `ExtendedResourceToleration`, `LimitPodHardAntiAffinityTopology`. Default: none.
     pub enable: Vec<String>,
     /// Plugins to do without. Objects need a namespace that exists even without `NamespaceLifecycle`. Default: none.

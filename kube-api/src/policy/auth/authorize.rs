@@ -51,7 +51,7 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
 
 /// Knows the cluster's own parts and nobody else, by their exact names. The group `system:masters` and the users
 /// `system:kube-controller-manager` and `system:kube-scheduler` may do everything, `system:kube-proxy` may follow Services and their
-/// endpoints and read nodes by name. `system:node:NAME` in the group `system:nodes` may do what the agent of a node does, and write no
+/// endpoints and read nodes by name. `system:node:NAME` in the group `system:nodes` may do what a kubelet does, and write no
 /// other node, nor its Lease; which pods and Secrets belong to the node is not looked at. Everybody may ask for health, version and about
 /// themselves. Service accounts may do no more than that: who needs more brings an [`Authorizer`].
 #[derive(Debug, Clone, Copy, Default)]

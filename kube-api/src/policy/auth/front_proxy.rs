@@ -9,7 +9,7 @@ use kube_api_storage::user::User;
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct RequestHeaders {
-    /// Common names of the proxies' certificates. Default: none, which allows all that their authority signed.
+    /// Common names of the proxies' certificates. Default: none, which allows all that their CA signed.
     pub allowed_names: Vec<String>,
     /// Headers with the user's name; the first that there is counts. Default: `X-Remote-User`.
     pub username: Vec<String>,

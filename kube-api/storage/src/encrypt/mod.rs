@@ -115,7 +115,7 @@ impl Encryption {
         Arc::clone(&self.0.reloads)
     }
 
-    /// Whether every key management service can be used; `None`: there is none.
+    /// Whether every KMS provider can be used; `None`: there is none.
     #[doc(hidden)]
     pub fn health(&self) -> Option<bool> {
         self.rules().health()

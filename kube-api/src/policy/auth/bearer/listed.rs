@@ -149,8 +149,8 @@ mod tests {
     fn what_makes_no_sense_is_named_without_its_token() {
         for (text, reason) in [
             ("a,b,c\nsecret,b", "line 2: must have at least 3 columns (token, user name, user uid), found 2"),
-            ("secret,\"b,c", "line 1: a quotation mark is out of place"),
-            ("secret,b\"c,d", "line 1: a quotation mark is out of place"),
+            ("secret,\"b,c", "line 1: misplaced quotation mark"),
+            ("secret,b\"c,d", "line 1: misplaced quotation mark"),
         ] {
             assert_eq!(StaticTokens::from_csv(text).unwrap_err().to_string(), reason);
         }

@@ -15,7 +15,7 @@ pub struct ClassicProvider {
     pub issuer_url: String,
     /// The audience that tokens must name.
     pub client_id: String,
-    /// Its authorities, PEM. Default: those of the machine.
+    /// Its CAs, PEM. Default: those of the machine.
     pub ca_pem: String,
     /// The claim with the user's name. Default: `sub`.
     pub username_claim: String,
