@@ -162,6 +162,6 @@ mod tests {
         let mut files = TlsFiles::new(path("c"), path("k"), path("a"));
         files.proxies_ca = Some(path("a"));
         let error = files.follow(&mut ServeConfig::default()).unwrap_err();
-        assert!(error.contains("must not be that of clients"), "{error}");
+        assert!(error.contains("must differ from the client CA"), "{error}");
     }
 }
