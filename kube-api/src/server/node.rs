@@ -105,9 +105,10 @@ impl Inner {
         }
         let node = self.registry.lookup("", "nodes", "", node_name).await?;
         let node = node.ok_or_else(|| Error::NotFound(Target::new("", "nodes", node_name)))?;
-        let connector = self.nodes.as_deref().ok_or_else(|| {
-            Error::Unavailable("this server has no way to reach the agents of nodes".to_owned())
-        })?;
+        let connector = self
+            .nodes
+            .as_deref()
+            .ok_or_else(|| Error::Unavailable("this server has no way to reach kubelets".to_owned()))?;
         let request = Request::from_parts(parts, body);
         let agent = address(&node, node_name, &self.registry.config.node_address_types)?;
         let response = forward(connector, &agent, &path, request).await.map_err(refused)?;
@@ -140,7 +141,7 @@ async fn failure(response: Response<NodeBody>) -> Error {
         StatusCode::BAD_REQUEST => Error::BadRequest(said),
         StatusCode::NOT_FOUND => Error::UnknownResource,
         StatusCode::INTERNAL_SERVER_ERROR => Error::Internal(said),
-        _ => Error::Internal(format!("the agent of the node answered {status}: {said}")),
+        _ => Error::Internal(format!("the kubelet responded with {status}: {said}")),
     }
 }
 
@@ -201,7 +202,7 @@ mod tests {
             (400, 400, "why"),
             (404, 404, "the server could not find the requested resource"),
             (500, 500, "Internal error occurred: why"),
-            (401, 500, "Internal error occurred: the agent of the node answered 401 Unauthorized: why"),
+            (401, 500, "Internal error occurred: the kubelet responded with 401 Unauthorized: why"),
         ];
         for (said, code, message) in cases {
             let body = Full::<Bytes>::from("why").map_err(|never| match never {}).boxed_unsync();

@@ -1,9 +1,10 @@
-//! A cluster's certificates: one authority, the identities it signs, the key of service account tokens, and kubeconfigs.
+//! A cluster's PKI: one CA, the certificates it signs, the service account signing key, and kubeconfigs.
 //!
-//! Everything is kept in one folder under the names that `kubeadm` gives it (`ca.crt`, `ca.key`, `sa.key`, `apiserver.crt`, …), so that
-//! separate processes find the same identities. What is missing, or about to expire, is made anew; the authority never is, since
-//! nobody who trusts the old one would trust another. Without `ca.key` (kept elsewhere, or lost) the identities that there are go on
-//! working, and only one that has to be signed fails. Keys are ECDSA P-256, readable by their owner alone, and written whole or not at all.
+//! Everything is kept in one directory under `kubeadm`'s file names (`ca.crt`, `ca.key`, `sa.key`, `apiserver.crt`, …),
+//! so that separate processes find the same identities. Whatever is missing or about to expire is regenerated, except
+//! the CA, since clients that trust the old one would not trust a new one. Without `ca.key` (kept elsewhere, or lost)
+//! existing identities keep working, and only signing a new one fails. Keys are ECDSA P-256, readable only by their
+//! owner, and written atomically.
 //!
 //! ```
 //! use kube_api_pki::pki::{Pki, Subject};
@@ -55,7 +56,7 @@ pub enum PkiError {
     },
     /// A certificate has to be signed, and the authority's key is not there.
     #[error(
-        "{path} is missing, so that no certificate can be signed for {name:?}: put it back, or remove the whole folder to start with a new authority"
+        "{path} is missing, so no certificate can be signed for {name:?}: restore it, or remove the whole directory to start with a new CA"
     )]
     #[non_exhaustive]
     NoKey {
@@ -65,7 +66,7 @@ pub enum PkiError {
         name: String,
     },
     /// A certificate could not be made from these names.
-    #[error("can't sign a certificate for {name:?}")]
+    #[error("failed to sign a certificate for {name:?}")]
     Sign {
         /// The common name.
         name: String,
@@ -87,7 +88,7 @@ pub struct Pki {
 }
 
 impl Pki {
-    /// Opens the folder `dir`, making it with a new authority if it is empty. `now` decides what has expired.
+    /// Opens the folder `dir`, making it with a new CA if it is empty. `now` decides what has expired.
     ///
     /// # Errors
     /// [`PkiError`], naming the file.
@@ -111,7 +112,7 @@ impl Pki {
         &self.dir
     }
 
-    /// The authority's certificate, PEM.
+    /// The CA's certificate, PEM.
     pub fn ca_pem(&self) -> &str {
         self.authority.cert_pem()
     }

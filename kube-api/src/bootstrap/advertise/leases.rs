@@ -45,7 +45,7 @@ pub(super) async fn end(store: &dyn Store, lease: Option<i64>) -> Result<Address
     if let Some(id) = lease
         && let Err(error) = store.lease(LeaseRequest::Revoke { id }).await
     {
-        tracing::debug!(%error, "the lease of this server had ended");
+        tracing::debug!(%error, "failed to revoke this server's endpoint lease");
     }
     let left = store.list(PREFIX).await?.kvs;
     Ok(addresses(left.iter().map(|kv| kv.value.as_ref())))
@@ -54,7 +54,7 @@ pub(super) async fn end(store: &dyn Store, lease: Option<i64>) -> Result<Address
 async fn grant(store: &dyn Store) -> Result<i64> {
     match store.lease(LeaseRequest::Grant { ttl: TTL, id: 0 }).await? {
         LeaseResponse::Granted { id, .. } => Ok(id),
-        _ => Err(Error::internal("the store answered another operation than was asked")),
+        _ => Err(Error::internal("the store's response does not match the requested operation")),
     }
 }
 

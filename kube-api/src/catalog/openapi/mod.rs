@@ -125,13 +125,14 @@ impl OpenApi {
         })
     }
 
-    /// The same as protobuf (`openapi.v2.Document` of gnostic), under the same hash.
+    /// The OpenAPI v2 document as protobuf (gnostic's `openapi.v2.Document`), with the same hash as its JSON form.
     pub fn v2_protobuf(&self) -> &Document {
         self.v2_protobuf.get_or_init(|| {
             let Document { bytes, hash } = self.v2();
             // What was written as JSON just now is JSON.
             let document = serde_json::from_slice(bytes).unwrap_or_default();
-            let unknown = &mut |name: &str| tracing::debug!(name, "a field of OpenAPI that protobuf has not");
+            let unknown =
+                &mut |name: &str| tracing::debug!(name, "skipping OpenAPI field with no protobuf equivalent");
             Document { bytes: protobuf::encode(&document, unknown).into(), hash: hash.clone() }
         })
     }

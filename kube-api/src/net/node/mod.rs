@@ -1,16 +1,18 @@
-//! The way from the API server to a node's agent: logs, exec, attach, port-forward.
+//! Connections from the API server to the kubelet: logs, exec, attach, port-forward.
 //!
-//! [`forward`] hands a request on to the agent of a node over a connection that a [`NodeConnector`] makes.
+//! [`forward`] proxies a request to a kubelet over a connection that a [`NodeConnector`] opens.
 //!
-//! A request for an upgrade, to a WebSocket or to SPDY/3.1 and nothing else, becomes a pipe of bytes that nobody in between reads, once the
-//! agent has answered 101 and named the same protocol. A WebSocket that offers `SPDY/3.1+NAME.k8s.io`, as kubectl does for ports, ends here:
-//! its messages carry SPDY, and that is what the agent speaks. Any other answer ends the caller's connection, so that nothing pipelined behind the
-//! request can reach the agent: an error of the agent is handed back in its words, and what is no error either is one.
+//! An upgrade request, to WebSocket or SPDY/3.1 only, becomes an opaque byte stream once the kubelet has responded with
+//! 101 and the same protocol. A WebSocket that offers `SPDY/3.1+NAME.k8s.io`, as kubectl does for port-forward, is
+//! terminated here: its messages tunnel SPDY, which is what the kubelet speaks. Any other response closes the caller's
+//! connection, so that nothing pipelined behind the request can reach the kubelet: a kubelet's error is returned with
+//! its message, and any other response becomes an error.
 //!
-//! Redirects are neither followed nor handed back: an agent has no business sending anybody anywhere.
+//! Redirects are neither followed nor returned: a kubelet has no reason to redirect anybody.
 //!
-//! Requests for pods and for other ports of nodes are passed on as they are, upgrades too, and so are the answers. They go to no address that
-//! means something else here than it does in the cluster: loopback, link-local, multicast.
+//! Requests for pods and for other ports of nodes are proxied unchanged, upgrades included, and so are the responses.
+//! They are never sent to an address that means something else here than in the cluster: loopback, link-local,
+//! multicast.
 
 mod direct;
 mod forward;
@@ -37,14 +39,14 @@ pub use tls::TlsConnector;
 pub(crate) use unchecked::anybody;
 pub(crate) use upgrade::{TOKEN as TOKEN_PROTOCOL, drop_token, is_asked as asks_for_upgrade};
 
-/// Where a node's agent listens.
+/// Where a node's kubelet listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
     /// The node's name.
     pub name: String,
     /// An IP address or a host name.
     pub host: String,
-    /// The agent's port.
+    /// The kubelet's port.
     pub port: u16,
 }
 
@@ -57,12 +59,12 @@ impl fmt::Display for NodeAddress {
     }
 }
 
-/// A byte stream to an agent.
+/// A byte stream to a kubelet.
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
-/// Makes connections to the agents of nodes, secured and authenticated as they want it. [`TlsConnector`] dials them; a cluster in one
+/// Makes connections to kubelets, secured and authenticated as they want it. [`TlsConnector`] dials them; a cluster in one
 /// process can hand out one end of a [`tokio::io::duplex`] instead.
 ///
 /// A connection carries one request. Dropping the future abandons the attempt.

@@ -15,13 +15,13 @@ use crate::net::serve::TlsError;
 /// How long an agent may take to accept a connection and prove who it is.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Dials agents over TCP and TLS, with a client certificate, and checks that their certificate is for the address dialled.
+/// Dials kubelets over TCP and TLS, with a client certificate, and checks that their certificate is for the address dialled.
 pub struct TlsConnector {
     tls: tokio_rustls::TlsConnector,
 }
 
 impl TlsConnector {
-    /// A connector that shows `identity` and trusts agents whose certificate the authority `ca_pem` signed.
+    /// A connector that shows `identity` and trusts kubelets whose certificate the CA `ca_pem` signed.
     ///
     /// # Errors
     /// [`TlsError`] if the PEM texts are malformed or do not belong together.
@@ -29,7 +29,7 @@ impl TlsConnector {
         let pem = |what| move |_| TlsError::Pem { what };
         let mismatch = |error: rustls::Error| TlsError::Mismatch(error.into());
         let mut roots = rustls::RootCertStore::empty();
-        let ca = CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(pem("the agents' authority"))?;
+        let ca = CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(pem("the kubelet CA"))?;
         roots.add(ca).map_err(mismatch)?;
         let cert = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes())
             .map_err(pem("the client certificate"))?;

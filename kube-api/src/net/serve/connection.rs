@@ -71,7 +71,7 @@ impl Server {
             }
         };
         if taken.seat.wanted.run_until_cancelled(served).await.is_none() {
-            tracing::debug!(%peer, "an idle connection gave up its place");
+            tracing::debug!(%peer, "closed idle connection to make room for a new one");
         }
     }
 
@@ -81,14 +81,14 @@ impl Server {
         let every = self.config.tcp_keepalive;
         let keepalive = TcpKeepalive::new().with_time(every).with_interval(every);
         if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&keepalive) {
-            tracing::debug!(%peer, %error, "no TCP keepalive");
+            tracing::debug!(%peer, %error, "failed to enable TCP keepalive");
         }
         let newest = self.config.tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
         let accepting = newest.as_ref().unwrap_or(&self.acceptor).accept(stream);
         let accepted = tokio::time::timeout(self.config.handshake_timeout, accepting);
         match self.shutdown.run_until_cancelled(accepted).await? {
             Ok(Ok(stream)) => return Some(stream),
-            Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake"),
+            Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake failed"),
             Err(_) => tracing::debug!(%peer, "TLS handshake timed out"),
         }
         None
@@ -119,7 +119,7 @@ impl Server {
         tokio::select! {
             biased;
             done = connection.as_mut() => return ended(peer, done),
-            () = seat.idle(config.header_timeout, config.idle_timeout) => tracing::debug!(%peer, "idle"),
+            () = seat.idle(config.header_timeout, config.idle_timeout) => tracing::debug!(%peer, "closing idle connection"),
             () = self.shutdown.cancelled() => {}
         }
         connection.as_mut().graceful_shutdown();
@@ -131,6 +131,6 @@ impl Server {
 
 fn ended(peer: SocketAddr, done: Result<(), Failure>) {
     if let Err(error) = done {
-        tracing::debug!(%peer, %error, "connection");
+        tracing::debug!(%peer, %error, "connection failed");
     }
 }

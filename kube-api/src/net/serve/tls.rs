@@ -20,14 +20,14 @@ pub enum TlsError {
         what: &'static str,
     },
     /// Whoever has a certificate as a client could pass for a front proxy.
-    #[error("the authority of front proxies must not be that of clients, too")]
+    #[error("the front proxy CA must differ from the client CA")]
     SharedAuthority,
     /// The parts do not fit together.
-    #[error("the certificate, its key and the client authority do not fit together")]
+    #[error("the certificate, its key and the client CA do not form a valid TLS configuration")]
     Mismatch(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// A server's TLS configuration: its identity, and the authority (PEM) of client certificates, which stay optional. Offers HTTP/2
+/// A server's TLS configuration: its identity, and the CA (PEM) of client certificates, which stay optional. Offers HTTP/2
 /// and HTTP/1.1.
 ///
 /// # Errors
@@ -79,7 +79,7 @@ impl TlsLimits {
 /// [`tls_config`] for a server whose certificate changes while it runs: `certificates` is asked at each handshake.
 ///
 /// # Errors
-/// [`TlsError`] if the authority is malformed.
+/// [`TlsError`] if the CA is malformed.
 pub fn tls_config_with(
     certificates: Arc<dyn ResolvesServerCert>,
     client_ca_pem: &str,
@@ -93,7 +93,7 @@ fn limited(
     limits: &TlsLimits,
 ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in self::certificates(client_ca_pem, "the client authority")? {
+    for certificate in self::certificates(client_ca_pem, "the client CA")? {
         roots.add(certificate).map_err(mismatch)?;
     }
     // The provider is named, never a process-wide default: a library must not choose for its user.

@@ -76,7 +76,7 @@ impl Authenticator {
         }
         let Some(token) = bearer(&parts.headers) else { return self.anonymous(parts.uri.path()) };
         let accepted = Box::pin(self.token(&token, &[], objects)).await?.map_err(|reason| {
-            tracing::debug!(%reason, "a bearer token was refused");
+            tracing::debug!(%reason, "bearer token authentication failed");
             Error::Unauthorized
         })?;
         parts.headers.remove(AUTHORIZATION);
@@ -119,7 +119,9 @@ impl Authenticator {
                         let owner = owner.with_audiences(shared);
                         return Ok(Ok(Accepted::from(authenticated(owner))));
                     }
-                    None => reasons.push("the token's audiences are others than those asked for".to_owned()),
+                    None => {
+                        reasons.push("the token's audiences do not match the requested audiences".to_owned())
+                    }
                 },
                 Ok(None) => {}
                 Err(reason) => reasons.push(reason.to_string()),

@@ -33,8 +33,8 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
     /// Decides on one request.
     async fn authorize(&self, attributes: &Attributes) -> Decision;
 
-    /// The same for those who can deny, give a reason for a yes, or look at selectors. This is what the server asks; by default it is
-    /// [`Authorizer::authorize`] that answers.
+    /// Authorizes a request, for authorizers that can deny, give a reason for allowing, or inspect selectors. This is
+    /// the method that the server calls; by default it delegates to [`Authorizer::authorize`].
     async fn judge(&self, question: &Question) -> Verdict {
         self.authorize(&question.attributes).await.into()
     }
@@ -51,7 +51,7 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
 
 /// Knows the cluster's own parts and nobody else, by their exact names. The group `system:masters` and the users
 /// `system:kube-controller-manager` and `system:kube-scheduler` may do everything, `system:kube-proxy` may follow Services and their
-/// endpoints and read nodes by name. `system:node:NAME` in the group `system:nodes` may do what the agent of a node does, and write no
+/// endpoints and read nodes by name. `system:node:NAME` in the group `system:nodes` may do what a kubelet does, and write no
 /// other node, nor its Lease; which pods and Secrets belong to the node is not looked at. Everybody may ask for health, version and about
 /// themselves. Service accounts may do no more than that: who needs more brings an [`Authorizer`].
 #[derive(Debug, Clone, Copy, Default)]

@@ -4,15 +4,15 @@
 //! the same prefixes and authenticated data (the key in the store), so that either server reads what the other has written there.
 //!
 //! # Rules
-//! - The first provider of a resource writes, all of them read. To take a new key into use, put it first; to encrypt anew what is stored, write
-//!   the objects again as they are.
-//! - What was stored plainly stays readable as long as `identity` is among the providers.
-//! - What cannot be decrypted is an error for whoever reads it, also in a list, and never counts as absent. With
+//! - The first provider of a resource encrypts, and all of them decrypt. To rotate to a new key, put it first; to
+//!   re-encrypt stored objects, write them back unchanged.
+//! - Plaintext values stay readable as long as `identity` is among the providers.
+//! - A value that cannot be decrypted is an error on every read, lists included, and never counts as absent. With
 //!   `Builder::require_decryptable` a server that lacks a key does not start.
-//! - `aesgcm` and `kms` notice when a value was moved to another key of the store; `aescbc` and `secretbox` do not, and `aescbc` does not notice
-//!   every change either.
-//! - Keys of a key management service are asked for over its socket (API version 2 only). While it is gone, everything stays readable that was
-//!   read or written before, and writes go on for three minutes.
+//! - `aesgcm` and `kms` detect a value that was moved to another store key; `aescbc` and `secretbox` do not, and
+//!   `aescbc` does not detect every modification either.
+//! - A KMS plugin is called over its socket (KMS v2 only). While it is unavailable, everything that was read or written
+//!   before stays readable, and writes continue for three minutes.
 
 mod aes;
 mod chain;
@@ -115,7 +115,7 @@ impl Encryption {
         Arc::clone(&self.0.reloads)
     }
 
-    /// Whether every key management service can be used; `None`: there is none.
+    /// Whether every KMS provider can be used; `None`: there is none.
     #[doc(hidden)]
     pub fn health(&self) -> Option<bool> {
         self.rules().health()
@@ -131,7 +131,7 @@ impl Shared {
         }
         let rules = Rules::read(&text).await.map_err(Error::bad_request)?;
         if rules.health() == Some(false) {
-            return Err(Error::Unavailable("a key management service cannot be used".to_owned()));
+            return Err(Error::Unavailable("KMS provider is unhealthy".to_owned()));
         }
         *self.now.write() = (Arc::new(rules), hash);
         self.reloads.count(Some(&text));
@@ -145,12 +145,12 @@ async fn follow(shared: Weak<Shared>) {
         let Some(shared) = shared.upgrade() else { return };
         match shared.reload().await {
             Ok(true) => {
-                tracing::info!(path = %shared.path.display(), "the encryption configuration has changed")
+                tracing::info!(path = %shared.path.display(), "reloaded encryption configuration")
             }
             Ok(false) => {}
             Err(error) => {
                 shared.reloads.count(None);
-                tracing::error!(path = %shared.path.display(), %error, "the encryption configuration stays as it was");
+                tracing::error!(path = %shared.path.display(), %error, "encryption configuration reload failed, keeping the previous one");
             }
         }
     }

@@ -30,10 +30,10 @@ pub enum StaticTokensError {
         found: usize,
     },
     /// A quotation mark stands where none may, or has no other.
-    #[error("line {0}: a quotation mark is out of place")]
+    #[error("line {0}: misplaced quotation mark")]
     Quotes(usize),
     /// There is no key to compare tokens by.
-    #[error("the tokens cannot be kept")]
+    #[error("failed to create the key for hashing tokens")]
     Key(#[source] crate::Error),
 }
 
@@ -61,14 +61,14 @@ impl StaticTokens {
                 return Err(StaticTokensError::Columns { line, found: columns.len() });
             };
             if token.is_empty() {
-                tracing::warn!(line, "an empty token is left out");
+                tracing::warn!(line, "skipping empty token in token file");
                 continue;
             }
             let groups = more.first().into_iter().flat_map(|groups| groups.split(','));
             let groups = groups.map(str::to_owned).collect();
             let user = User { name: name.clone(), uid: uid.clone(), groups, ..User::default() };
             if users.insert(sealer.seal(token).as_ref().to_vec(), user).is_some() {
-                tracing::warn!(line, "the same token stands there before, and is this user's now");
+                tracing::warn!(line, "duplicate token in token file, the later entry wins");
             }
         }
         Ok(Self { sealer, users })
@@ -149,8 +149,8 @@ mod tests {
     fn what_makes_no_sense_is_named_without_its_token() {
         for (text, reason) in [
             ("a,b,c\nsecret,b", "line 2: must have at least 3 columns (token, user name, user uid), found 2"),
-            ("secret,\"b,c", "line 1: a quotation mark is out of place"),
-            ("secret,b\"c,d", "line 1: a quotation mark is out of place"),
+            ("secret,\"b,c", "line 1: misplaced quotation mark"),
+            ("secret,b\"c,d", "line 1: misplaced quotation mark"),
         ] {
             assert_eq!(StaticTokens::from_csv(text).unwrap_err().to_string(), reason);
         }
