@@ -75,7 +75,7 @@ fn protect(score: Option<i32>) {
     if let Some(Err(error)) = score.map(|score| std::fs::write("/proc/self/oom_score_adj", score.to_string()))
     {
         // That takes CAP_SYS_RESOURCE, which a machine that is a container may lack.
-        tracing::info!(%error, "failed to set the agent's OOM score");
+        tracing::info!(%error, "failed to set the kubelet's OOM score");
     }
 }
 

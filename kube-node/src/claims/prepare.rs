@@ -167,7 +167,7 @@ impl Claims {
             let me = Arc::clone(self);
             tokio::spawn(async move {
                 if let Err(error) = me.release(&uid).await {
-                    tracing::warn!(pod = uid, %error, "cannot take back what a pod had that does not exist any more");
+                    tracing::warn!(pod = uid, %error, "failed to unprepare the ResourceClaims of a deleted pod");
                 }
             });
         }

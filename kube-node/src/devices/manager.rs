@@ -132,7 +132,7 @@ impl Devices {
     pub(crate) fn open(root: &Path) -> Self {
         let folder = root.join("device-plugins");
         let saved = read_json::<Saved>(&folder.join(FILE)).unwrap_or_else(|error| {
-            tracing::error!(%error, "cannot read who has which device");
+            tracing::error!(%error, "failed to read the device checkpoint");
             None
         });
         let saved = saved.unwrap_or_default();
@@ -396,7 +396,7 @@ impl Devices {
         tokio::spawn(async move {
             let _turn = me.turn.lock().await;
             if let Err(error) = me.save().await {
-                tracing::warn!(%error, "another agent will not know who has which device");
+                tracing::warn!(%error, "failed to write the device checkpoint: allocations will be lost on restart");
             }
         });
     }

@@ -106,7 +106,7 @@ impl<T> Keeper<T> {
             }
             let [mut pause, longest] = RETRIES;
             while let Err(error) = self.renew(&client).await {
-                tracing::warn!(%error, node = self.config.node_name, purpose = ?self.purpose, "no new certificate yet");
+                tracing::warn!(%error, node = self.config.node_name, purpose = ?self.purpose, "certificate not yet issued");
                 sleep(pause).await;
                 pause = (pause * 2).min(longest);
             }

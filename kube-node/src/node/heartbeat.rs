@@ -280,7 +280,7 @@ impl Heartbeat {
         }
         match self.runtime.set_pod_cidrs(&cidrs).await {
             Ok(()) => *told = cidrs,
-            Err(error) => tracing::warn!(%error, "cannot set the pod ranges"),
+            Err(error) => tracing::warn!(%error, "failed to set the pod CIDRs"),
         }
     }
 }

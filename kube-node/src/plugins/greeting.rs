@@ -64,7 +64,7 @@ async fn greet<'a>(
     let tell =
         link.ask::<_, Empty>("/pluginregistration.Registration/NotifyRegistrationStatus", status, PATIENCE);
     if let Some(Err(error)) = gone.run_until_cancelled(tell).await {
-        tracing::debug!(name = plugin.name, %error, "a plugin does not want to know whether it is registered");
+        tracing::debug!(name = plugin.name, %error, "failed to notify a plugin of its registration status");
     }
     registered.map(|handler| Some((handler, plugin)))
 }

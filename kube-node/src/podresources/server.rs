@@ -22,7 +22,7 @@ pub(crate) async fn serve(root: &Path, sources: Sources) {
                 let sources = sources.clone();
                 rpc::serve(listener, move |request| answer(sources.clone(), request)).await;
             }
-            Err(error) => tracing::warn!(%error, "nobody can ask who has which device"),
+            Err(error) => tracing::warn!(%error, "failed to serve the PodResources API"),
         }
         // The disk may have been full.
         tokio::time::sleep(RETRY).await;

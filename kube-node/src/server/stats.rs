@@ -56,7 +56,7 @@ pub(super) async fn answer(
         Page::Cadvisor => (METRICS, cadvisor(&stats.summary(Detail::All).await?)),
         Page::Resource => {
             let summary = stats.summary(Detail::CpuAndMemory).await;
-            let summary = summary.inspect_err(|error| tracing::warn!(%error, "cannot measure the node"));
+            let summary = summary.inspect_err(|error| tracing::warn!(%error, "failed to collect node stats"));
             (METRICS, resource(summary.as_ref().ok()))
         }
         Page::Summary(detail) => {

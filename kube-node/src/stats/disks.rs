@@ -93,7 +93,7 @@ impl Disks {
         self.counting = None;
         match done.unwrap_or_else(|error| Err(Error::Failed(error.to_string()))) {
             Ok(counted) => self.last.extend(counted),
-            Err(error) => tracing::warn!(%error, "cannot see how full volumes are"),
+            Err(error) => tracing::warn!(%error, "failed to get volume usage"),
         }
     }
 }

@@ -75,7 +75,7 @@ pub(crate) async fn keep_private(config: &Config) {
         && let Err(error) = blocking(move || close(&root)).await
     {
         // Pods with volumes are told the same, and wait.
-        tracing::error!(%error, "other users of this machine can see the agent's directory");
+        tracing::error!(%error, "the kubelet's directory is visible to other users of this host");
     }
 }
 

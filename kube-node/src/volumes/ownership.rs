@@ -90,7 +90,7 @@ impl Group {
             }
         });
         if let Err(error) = taken {
-            tracing::warn!(group = self.id, %error, "cannot give a file of a volume to the pod's group");
+            tracing::warn!(group = self.id, %error, "failed to apply fsGroup");
         }
     }
 

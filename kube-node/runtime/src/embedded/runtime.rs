@@ -198,7 +198,7 @@ impl Inner {
             container.end.get_or_insert(end);
         });
         if let Err(error) = saved {
-            tracing::warn!(container = id, %error, "end not saved");
+            tracing::warn!(container = id, %error, "failed to save the exit status");
         }
         if first && let Ok(container) = self.container(id) {
             self.publish(&container.pod_uid, RuntimeEventKind::ContainerExited(ContainerId(id.to_owned())));

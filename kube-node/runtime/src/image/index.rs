@@ -37,7 +37,7 @@ impl Index {
         if known == index {
             index.write_records(dir, &known);
         } else if let Err(error) = index.save(dir, &known) {
-            tracing::warn!(%error, "the list of images was not written");
+            tracing::warn!(%error, "failed to write the image index");
         }
         Ok(index)
     }
@@ -89,10 +89,7 @@ impl Index {
             record.images.into_iter().for_each(|image| index.add(image));
         }
         if !index.images.is_empty() {
-            tracing::warn!(
-                images = index.images.len(),
-                "the list of images was made again from their records"
-            );
+            tracing::warn!(images = index.images.len(), "rebuilt the image index from the image records");
         }
         index
     }

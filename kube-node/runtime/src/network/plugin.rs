@@ -130,7 +130,7 @@ impl Inner {
         let cables: Vec<_> = settled.map(|sandbox| (self.host_interface(&sandbox), sandbox)).collect();
         let gone = self.on_host(move |host| host.without_cable(cables)).await?;
         for sandbox in gone {
-            tracing::info!(sandbox, "the address of a sandbox that is gone was given back");
+            tracing::info!(sandbox, "released the IP address of a removed sandbox");
             state.leases.release(&sandbox)?;
         }
         Ok(())

@@ -76,7 +76,7 @@ impl Evictor {
         SIGNALS.into_iter().for_each(|signal| self.metrics.declare(Metric::Evictions, signal));
         loop {
             if let Err(error) = self.round(&mut memory).await {
-                tracing::warn!(%error, "cannot see what pods use");
+                tracing::warn!(%error, "failed to get pod resource usage");
             }
             tokio::time::sleep(self.config.status_check).await;
         }
@@ -100,7 +100,7 @@ impl Evictor {
         let candidates = self.candidates(memory, starved.resource, |_| true).await?;
         match victim(starved.resource, &candidates) {
             Some(candidate) => self.evict(&starved, candidate, memory, now).await,
-            None => tracing::warn!(resource = name, "there is no pod that could make room"),
+            None => tracing::warn!(resource = name, "no pod can be evicted"),
         }
         Ok(())
     }

@@ -69,7 +69,7 @@ impl Collector {
             let root = self.config.root_dir.clone();
             let disk = tokio::task::spawn_blocking(move || disk_left(&root)[0]).await.unwrap_or_default();
             if let Err(error) = self.round(disk).await {
-                tracing::warn!(%error, "cannot collect images");
+                tracing::warn!(%error, "image garbage collection failed");
                 self.say("ImageGCFailed", error.to_string());
             }
             let next = tokio::time::Instant::now() + self.config.image_gc_check;
@@ -124,7 +124,7 @@ impl Collector {
             if freed >= excess {
                 break;
             }
-            tracing::info!(id = image.id, names = ?image.repo_tags, "removing an image that nobody uses");
+            tracing::info!(id = image.id, names = ?image.repo_tags, "removing an unused image");
             match service.remove(&image.id).await {
                 Ok(()) => freed += image.size,
                 // The others may go all the same.

@@ -19,8 +19,8 @@ pub(in crate::agent) fn remove_orphans(folders: impl Iterator<Item = PathBuf>) {
 fn remove(path: &Path) {
     match std::fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(path = %path.display(), %error, "the logs of a pod that is gone were not removed");
+            tracing::warn!(path = %path.display(), %error, "failed to remove orphaned pod logs");
         }
-        _ => tracing::debug!(path = %path.display(), "the logs of a pod that is gone were removed"),
+        _ => tracing::debug!(path = %path.display(), "removed orphaned pod logs"),
     }
 }

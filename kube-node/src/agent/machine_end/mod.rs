@@ -61,7 +61,7 @@ impl MachineEnd {
                 // Said once: where there is nobody to ask, there will not be soon.
                 Err(error) if trouble != error.to_string() => {
                     trouble = error.to_string();
-                    tracing::warn!(%error, "nobody tells when the machine is about to go: its pods will not end in order");
+                    tracing::warn!(%error, "no shutdown notifications: graceful node shutdown is unavailable");
                 }
                 Err(_) => {}
             }
@@ -121,7 +121,7 @@ impl MachineEnd {
                 Step::Done => break,
             }
         }
-        tracing::info!("the pods have ended, and the machine may go");
+        tracing::info!("pods terminated, node shutdown may proceed");
         drop(hold);
     }
 

@@ -47,7 +47,7 @@ pub(super) async fn answer(
         };
         match served {
             Ok(serving) => serving.await,
-            Err(error) => tracing::debug!(%error, "a connection for ports broke before it began"),
+            Err(error) => tracing::debug!(%error, "port-forward connection failed before it started"),
         }
     });
     Ok(response)

@@ -20,7 +20,9 @@ impl Worker {
         loop {
             match self.look().await {
                 Ok(observed) => return std::mem::replace(&mut self.observed, observed) != self.observed,
-                Err(error) => tracing::warn!(pod = %pod_ref(&self.pod), %error, "cannot look at the runtime"),
+                Err(error) => {
+                    tracing::warn!(pod = %pod_ref(&self.pod), %error, "failed to query the container runtime")
+                }
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }

@@ -81,7 +81,7 @@ impl Worker {
         let has_helped = answer.and_then(|answer| self.take_answer(&answer)).unwrap_or_else(|error| {
             // Of one that is gone the watch will tell.
             if !error.is_not_found() {
-                tracing::warn!(pod = %pod_ref(&self.pod), %error, "cannot report the status");
+                tracing::warn!(pod = %pod_ref(&self.pod), %error, "failed to update the pod status");
             }
             false
         });

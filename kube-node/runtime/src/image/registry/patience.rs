@@ -58,7 +58,7 @@ impl<'a> Patience<'a> {
         }
         self.left -= 1;
         self.delay = self.delay.saturating_mul(2).min(self.limits.longest_delay);
-        tracing::debug!(?fault, wait = ?asked, "asking a registry again");
+        tracing::debug!(?fault, wait = ?asked, "retrying a registry request");
         tokio::time::sleep(asked).await;
         Ok(())
     }

@@ -110,7 +110,7 @@ impl Mesh {
                     );
                 }
                 if applied.refused != last.refused {
-                    tracing::warn!(ranges = ?applied.refused, "pod ranges of nodes that are not believed");
+                    tracing::warn!(ranges = ?applied.refused, "ignoring untrusted pod CIDRs of nodes");
                 }
                 if applied.foreign != last.foreign {
                     tracing::warn!(ranges = ?applied.foreign, "somebody else's routes lead to pods of other machines");

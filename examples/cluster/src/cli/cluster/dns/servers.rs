@@ -79,7 +79,7 @@ impl Servers {
             let written = self.write(&client, nodes.changed(again).await).await;
             again = written.is_err().then_some(RETRY);
             if let Err(error) = written {
-                tracing::warn!(%error, "cannot write down who serves cluster DNS, trying again");
+                tracing::warn!(%error, "failed to record the cluster DNS servers, retrying");
             }
         }
     }

@@ -76,7 +76,7 @@ pub(super) async fn follow_servers(mut joined: Joined, dir: PathBuf, servers: Se
             let earlier = joined.others.iter().filter(|url| !now.contains(url));
             joined.others = now.iter().chain(earlier).take(REMEMBERED).cloned().collect();
             if let Err(error) = joined.write(&dir) {
-                tracing::warn!(%error, "cannot write down the API servers");
+                tracing::warn!(%error, "failed to save the API server list");
             }
         }
         servers.look(&joined.others).await;

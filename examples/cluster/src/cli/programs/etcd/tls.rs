@@ -184,7 +184,7 @@ fn watch<T: Send + Sync + 'static>(
                 seen = changed;
                 match make(&files) {
                     Ok(config) => {
-                        tracing::info!("certificates were read again");
+                        tracing::info!("reloaded TLS certificates");
                         sender.send_replace(config);
                     }
                     Err(error) => tracing::warn!(%error, "changed certificates are not used"),

@@ -38,7 +38,7 @@ fn drained(api: ApiServer, delay: SignedDuration, shutdown: CancellationToken) -
 async fn grant_controllers(api: &ApiServer) {
     let admin = Client::new(api.as_user(User::admin()), "default");
     if let Err(error) = rights::grant_controllers(&admin).await {
-        tracing::warn!(%error, "cannot give system:kube-controller-manager the rights of all controllers");
+        tracing::warn!(%error, "failed to grant system:kube-controller-manager the permissions of all controllers");
     }
 }
 

@@ -26,11 +26,11 @@ pub(crate) async fn complete(
         match nodes.get_opt(&config.node_name).await {
             Ok(node) if node.is_some() || !needed => break node,
             Err(error) if !needed => {
-                tracing::warn!(%error, "cannot read this node's object");
+                tracing::warn!(%error, "failed to get the Node");
                 break None;
             }
             Ok(_) => tracing::info!(node = config.node_name, "waiting for the node's object"),
-            Err(error) => tracing::warn!(%error, "cannot read this node's object, trying again"),
+            Err(error) => tracing::warn!(%error, "failed to get the Node, retrying"),
         }
         tokio::select! {
             () = shutdown.cancelled() => return Err("interrupted while waiting for the node's object".into()),

@@ -46,7 +46,7 @@ pub(crate) fn set(tracking: &Tracking, folder: &Path) {
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     for (name, value) in tracking.parameters(cores) {
         if let Err(error) = std::fs::write(folder.join(name), value.to_string()) {
-            tracing::warn!(name, value, %error, "cannot set a limit of connection tracking");
+            tracing::warn!(name, value, %error, "failed to set a conntrack limit");
         }
     }
 }
