@@ -1,4 +1,4 @@
-//! What an agent is told at its start.
+//! What a kubelet is told at its start.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -11,7 +11,7 @@ use crate::{Error, EvictionHard, EvictionSoft, Result, ShutdownGrace, pod::sysct
 pub struct Config {
     /// Name of the Node object; default `localhost`.
     pub node_name: String,
-    /// Directory for pod volumes and `/etc/hosts` files, which the agent closes to other users of the machine; the seccomp profiles that pods
+    /// Directory for pod volumes and `/etc/hosts` files, which the kubelet closes to other users of the machine; the seccomp profiles that pods
     /// name are in `seccomp/` below it; default `/var/lib/kubelet`.
     pub root_dir: PathBuf,
     /// Folder of static pods: manifests (YAML or JSON) of pods that run here whatever the API server says; default none. Hidden files and what
@@ -24,7 +24,7 @@ pub struct Config {
     pub file_check: Duration,
     /// Plugins that are asked for a registry's credentials before a pull; default none.
     pub credential_providers: crate::image::CredentialProviders,
-    /// Directory for container logs. The agent removes those of its own pods when these are gone. Default `/var/log/pods`.
+    /// Directory for container logs. The kubelet removes those of its own pods when these are gone. Default `/var/log/pods`.
     /// With [`Files::Skip`] it may be empty: then logs come from [`Runtime::logs`](crate::seam::Runtime::logs).
     pub log_dir: PathBuf,
     /// Folder for a link to each container's log, where log collectors look: `/var/log/containers` on a usual node; default none.
@@ -79,14 +79,14 @@ pub struct Config {
     pub pod_pids_limit: Option<u32>,
     /// Whether the OOM killer ends only the process that it picks and not its whole container, as it always does with cgroup v1; default false.
     pub single_process_oom_kill: bool,
-    /// The OOM score adjustment that the agent gives its own process where pods run on this machine, -1000 to 1000; default -999.
+    /// The OOM score adjustment that the kubelet gives its own process where pods run on this machine, -1000 to 1000; default -999.
     pub oom_score_adj: Option<i32>,
     /// Sysctls that pods may set besides the safe ones, each a name or the beginning of one and `*`, e.g. `net.core.*`; default none. A pod can
     /// disturb others of the node with them.
     pub allowed_unsafe_sysctls: Vec<String>,
     /// Whether containers that name no seccomp profile get the runtime's default instead of none; default false.
     pub seccomp_default: bool,
-    /// Thresholds below which the node reports pressure and drives pods away at once; default upstream's.
+    /// Thresholds below which the node reports pressure and evicts pods at once; default upstream's.
     pub eviction_hard: EvictionHard,
     /// Thresholds below which it does so after a while, and lets pods end in order; default none.
     pub eviction_soft: EvictionSoft,
@@ -94,7 +94,7 @@ pub struct Config {
     pub eviction_max_pod_grace: Duration,
     /// How long the node goes on to report pressure after it was last seen; default 5 min.
     pub eviction_pressure_transition: Duration,
-    /// How long pods have to end when the machine is about to go; default none, and they go with it. Somebody has to tell the agent:
+    /// How long pods have to end when the machine is about to go; default none, and they go with it. Somebody has to tell the kubelet:
     /// [`Agent::with_shutdown_source`](crate::Agent::with_shutdown_source).
     pub shutdown_grace: ShutdownGrace,
     /// Port of the [`KubeletServer`](crate::KubeletServer), told to the API server; default 10250, 0 for none.
@@ -120,7 +120,7 @@ pub struct Config {
 /// Says what is wrong with a static pod; the text becomes an event of the node.
 pub type PodValidator = fn(&Pod) -> std::result::Result<(), String>;
 
-/// Whether the agent writes files for pods.
+/// Whether the kubelet writes files for pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Files {
     /// Volumes, `/etc/hosts`, termination messages: all of it.

@@ -1,11 +1,11 @@
-//! Which pod directories and log directories are this agent's to remove.
+//! Which pod directories and log directories are this kubelet's to remove.
 //!
-//! The default directories are those of every kubelet, so being there makes nothing the agent's. It notes each pod that it runs as an empty file
+//! The default directories are those of every kubelet, so being there makes nothing the kubelet's. It notes each pod that it runs as an empty file
 //! `<root>/owners/<runtime>/<node>/<uid>` and removes only what is noted. The runtime's name is part of the key because a simulated node may have the name
 //! of the machine's real one.
 //!
 //! Earlier versions kept no notes, and removed everything in both directories that was not theirs. So where the first audit finds a pod of this
-//! agent's runtime that has a directory and no note, such a version has worked here, and all that nobody has noted is taken over.
+//! kubelet's runtime that has a directory and no note, such a version has worked here, and all that nobody has noted is taken over.
 
 use std::{
     collections::BTreeSet,
@@ -23,34 +23,34 @@ use crate::{
 /// Uids of pods.
 pub(crate) type Uids = BTreeSet<String>;
 
-/// The notes of one agent. Clones are one.
+/// The notes of one kubelet. Clones are one.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Ledger(Option<Arc<Folders>>);
 
 #[derive(Debug)]
 struct Folders {
-    /// The notes of all agents, and those of this one.
+    /// The notes of all kubelets, and those of this one.
     owners: PathBuf,
     own: PathBuf,
     pods: PathBuf,
     logs: PathBuf,
 }
 
-/// What is in the agent's directories.
+/// What is in the kubelet's directories.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
-    /// Pods that this agent has noted.
+    /// Pods that this kubelet has noted.
     pub(crate) owned: Uids,
     /// Pods that have a directory.
     pub(crate) pods: Uids,
     /// Log directories, each with its pod's uid.
     pub(crate) logs: Vec<(String, PathBuf)>,
-    /// Pods that had a directory or logs before this agent first worked here, and that no agent has noted; empty after the first audit.
+    /// Pods that had a directory or logs before this kubelet first worked here, and that no kubelet has noted; empty after the first audit.
     pub(crate) unclaimed: Uids,
 }
 
 impl Ledger {
-    /// The ledger of the agent with this configuration and runtime, and on its very first start [`Survey::unclaimed`].
+    /// The ledger of the kubelet with this configuration and runtime, and on its very first start [`Survey::unclaimed`].
     pub(crate) async fn open(config: &Config, runtime: &str) -> (Self, Uids) {
         if config.files == Files::Skip {
             return Default::default();
@@ -68,7 +68,7 @@ impl Ledger {
         (ledger, blocking(move || Ok(folders.unclaimed())).await.unwrap_or_default())
     }
 
-    /// Notes pods as this agent's.
+    /// Notes pods as this kubelet's.
     pub(crate) async fn claim(&self, uids: Uids) -> Result<()> {
         self.with("note the node's pods", move |folders| {
             make_private(&folders.own)?;

@@ -1,4 +1,4 @@
-//! The Kubernetes node agent: it runs the pods that an API server gives to one node, over seams for runtime,
+//! A Kubernetes kubelet: it runs the pods that are bound to one node, over seams for runtime,
 //! network and storage.
 //!
 //! It decides no placement and programs no Services. What runs is what the runtime lists, what should run is
@@ -48,31 +48,31 @@
 //! # }
 //! ```
 //!
-//! # What containers cannot do to a node
+//! # Node isolation
 //! Files of ConfigMaps, Secrets, projected and downward API volumes are read-only in containers, whatever a
-//! mount says. In volumes that containers write to, the agent believes no name, link or file type, and
+//! mount says. In volumes that containers write to, the kubelet trusts no name, link or file type, and
 //! [`Config::root_dir`] is closed to other users of the machine.
 //!
-//! # What an agent removes
+//! # What the kubelet removes
 //! Only what it has made: it notes its pods in `owners/` of [`Config::root_dir`]. Directories, logs and (in a runtime that is
 //! [shared](seam::Isolation::shared)) sandboxes of another kubelet stay, and so do its sockets.
 //!
 //! # Static pods
 //! Manifests in [`Config::static_pod_path`] and pods of [`Agent::with_static_pods`] run with or without an API server, which shows each
-//! by a mirror. A changed file replaces its pods, and a removed one ends them; one that is invalid leaves them as they were,
-//! and the node's events say why. Deleting a mirror ends nothing.
+//! as a mirror pod. A changed file replaces its pods, and a removed one ends them; one that is invalid leaves them as they were,
+//! and the node's events say why. Deleting a mirror pod stops nothing.
 //!
-//! # What a pod has
+//! # Releasing a pod's resources
 //! Ports, devices, CPU and memory are free for the next pod when the containers have ended, also of a pod that was deleted by force, which the API
 //! server does not have any more. The next one waits for that, and an event says so. A pod whose worker panics is served again after 10 s, and
 //! its containers do not notice.
 //!
-//! # When a pod's status is told
+//! # When pod status is reported
 //! At once when it changes, with one exception: while a pod is started, or stopped after its deletion, and nothing goes wrong, the API server
 //! hears nothing for half a second. So a pod that starts quickly is never seen as `ContainerCreating`, and costs one write instead of two.
 //!
-//! # When the machine goes
-//! It takes its pods with it, unless [`Config::shutdown_grace`] gives them time and somebody tells the agent ([`Agent::with_shutdown_source`]): a
+//! # Graceful node shutdown
+//! A shutdown kills the pods, unless [`Config::shutdown_grace`] gives them time and somebody tells the kubelet ([`Agent::with_shutdown_source`]): a
 //! program that hears of it in its own way ([`ShutdownSwitch`]), or systemd's logind (feature `logind`). Then the node is not ready and takes no more
 //! pods, those that it has end by their priority, and the machine waits until the API server knows. Static pods run again when it is back.
 //!
@@ -89,8 +89,8 @@
 //! - The [embedded runtime](runtime::embedded) gives containers what the files of the Container Device Interface say:
 //!   variables, device nodes, mounts, groups, and hooks of `createContainer` and `startContainer`. A container whose
 //!   device asks for anything else is not started.
-//! - A pod that has had claimed devices is not told to be over, and not gone, before their drivers have taken them back.
-//! - A node that is short of disk removes unused images before it drives a pod away, and no ended containers.
+//! - A pod that has had claimed devices is neither reported as terminated nor deleted until their drivers have unprepared them.
+//! - A node that is under disk pressure removes unused images before it evicts a pod, but no exited containers.
 //!
 //! # Map
 //! - [`Agent`] is the whole of it, [`Config`] its settings ([`EvictionHard`] among them), which [`Settings`] reads from a

@@ -1,7 +1,7 @@
-//! Folders whose content somebody else may change at any moment: a container, or one that an earlier agent let write there.
+//! Folders whose content somebody else may change at any moment: a container, or one that an earlier kubelet let write there.
 //!
 //! What is in such a folder is named relative to it, and the kernel looks it up: it follows no link, leaves neither the folder nor its file
-//! system, and whoever swaps something meanwhile gets an error and not another place. A path outside of it is the agent's own.
+//! system, and whoever swaps something meanwhile gets an error and not another place. A path outside of it is the kubelet's own.
 
 mod remove;
 #[cfg(test)]
@@ -65,7 +65,7 @@ impl AsFd for Folder {
 }
 
 impl Folder {
-    /// Opens a folder at a place that nobody but the agent, an administrator or a driver chose.
+    /// Opens a folder at a place that nobody but the kubelet, an administrator or a driver chose.
     pub fn open(path: &Path) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         Ok(Self(openat(CWD, path, flags, Mode::empty())?))

@@ -8,7 +8,7 @@ use rustix::io::Errno;
 
 use crate::folder::{Folder, is};
 
-/// Files of a folder that are counted at most: whoever makes more without end does not keep the agent busy for ever.
+/// Files of a folder that are counted at most: whoever makes more without end does not keep the kubelet busy for ever.
 const MOST_FILES: u64 = 2_000_000;
 /// Bytes of the names of folders that are still to be looked into.
 const MOST_NAMES: usize = 16 << 20;

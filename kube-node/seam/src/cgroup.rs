@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::Error;
 
-/// Who makes the cgroups of containers; agent and runtime have to agree on it.
+/// Who makes the cgroups of containers; kubelet and runtime have to agree on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CgroupDriver {

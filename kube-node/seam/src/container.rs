@@ -67,7 +67,7 @@ pub struct ContainerConfig {
 /// A directory or file of the host inside a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Mount {
-    /// Source. The agent has resolved symbolic links and made it where that is wanted.
+    /// Source. The kubelet has resolved symbolic links and made it where that is wanted.
     pub host_path: PathBuf,
     /// Target; the runtime makes the mount point, file or directory like the source.
     pub container_path: PathBuf,

@@ -25,10 +25,10 @@ pub struct Isolation {
     pub recursive_read_only: bool,
     /// [`Mount::image`](super::Mount::image) is mounted.
     pub image_volumes: bool,
-    /// Pods run in cgroups of the agent's machine, which this driver makes, and the runtime applies
-    /// [`SandboxLinux::resources`](super::SandboxLinux::resources). The agent then manages the node's and the QoS cgroups above them.
+    /// Pods run in cgroups of the kubelet's machine, which this driver makes, and the runtime applies
+    /// [`SandboxLinux::resources`](super::SandboxLinux::resources). The kubelet then manages the node's and the QoS cgroups above them.
     pub cgroups: Option<CgroupDriver>,
-    /// The runtime may list sandboxes of other agents. The agent then removes only those that it has made.
+    /// The runtime may list sandboxes of other kubelets. The kubelet then removes only those that it has made.
     pub shared: bool,
 }
 

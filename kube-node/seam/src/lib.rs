@@ -7,7 +7,7 @@
 //!   `remove` of the same id cannot clean up.
 //! - **Idempotency.** Everything that stops, removes or tears down succeeds when there is nothing left to do; it never answers
 //!   [`Error::NotFound`](crate::Error::NotFound).
-//! - **Concurrency.** Methods may be called at the same time from many tasks; calls about one container are made one after the other by the agent,
+//! - **Concurrency.** Methods may be called at the same time from many tasks; calls about one container are made one after the other by the kubelet,
 //!   except streams, queries and `stop`, which may overlap anything.
 //! - **Errors.** See [`Error`](crate::Error): `Failed` is shown to the user and retried with back-off, `Unavailable` is retried soon, `Invalid` and
 //!   `Unsupported` wait for a changed spec.

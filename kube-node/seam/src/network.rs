@@ -1,4 +1,4 @@
-//! The pod network seam. Called by a runtime, not by the agent.
+//! The pod network seam. Called by a runtime, not by the kubelet.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 

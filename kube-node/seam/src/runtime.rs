@@ -16,7 +16,7 @@ use crate::{Error, Probe, Result, defaults};
 ///
 /// Eight methods are required: four for sandboxes and four for containers. The others have defaults.
 ///
-/// The general rules are in [the module's documentation](super). What a runtime keeps outlives the agent: after the agent's process was killed, a new
+/// The general rules are in [the module's documentation](super). What a runtime keeps outlives the kubelet: after the kubelet's process was killed, a new
 /// instance over the same state lists the same sandboxes and containers, still running, with labels, attempts, times and exit codes.
 #[async_trait]
 pub trait Runtime: Send + Sync {
@@ -151,8 +151,8 @@ pub trait Runtime: Send + Sync {
         self.stats(filter).await
     }
 
-    /// What the whole node uses, from a runtime whose containers run on another machine than the agent or on none. The default answer is nothing:
-    /// the agent's own machine is looked at.
+    /// What the whole node uses, from a runtime whose containers run on another machine than the kubelet or on none. The default answer is nothing:
+    /// the kubelet's own machine is looked at.
     async fn node_stats(&self) -> Result<Option<NodeStats>> {
         Ok(None)
     }
@@ -176,7 +176,7 @@ pub trait Runtime: Send + Sync {
     }
 
     /// Whether containers get their [`cdi_devices`](ContainerConfig::cdi_devices); a name that nothing is known of fails the container then. By default they
-    /// do not, and the agent makes no container that should have some: it would run without them.
+    /// do not, and the kubelet makes no container that should have some: it would run without them.
     fn knows_cdi(&self) -> bool {
         false
     }

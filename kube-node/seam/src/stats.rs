@@ -1,4 +1,4 @@
-//! What a node uses that is not the agent's machine.
+//! What a node uses that is not the kubelet's machine.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

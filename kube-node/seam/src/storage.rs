@@ -31,7 +31,7 @@ pub trait StoragePlugin: Send + Sync {
     async fn publish(&self, request: &PublishVolume) -> Result<()>;
 
     /// Whether [`publish`](Self::publish) gives the volume to [`PublishVolume::fs_group`], as a CSI driver with the capability `VOLUME_MOUNT_GROUP`
-    /// does. For one that does not, the agent gives the files to the group after `publish` has returned, by the pod's `fsGroupChangePolicy` and
+    /// does. For one that does not, the kubelet gives the files to the group after `publish` has returned, by the pod's `fsGroupChangePolicy` and
     /// until a container of the pod has been started.
     fn applies_group(&self) -> bool {
         true
@@ -47,7 +47,7 @@ pub trait StoragePlugin: Send + Sync {
 /// A volume of a driver.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VolumeRef {
-    /// `volumeHandle` of a persistent volume; the agent's own name for an inline one.
+    /// `volumeHandle` of a persistent volume; the kubelet's own name for an inline one.
     pub id: String,
     /// `volumeAttributes`.
     pub attributes: BTreeMap<String, String>,

@@ -7,7 +7,7 @@
 //!
 //! Agent and runtime must have one cgroup driver. The runtime is asked for its own before each sandbox; where it can't be asked, as containerd before
 //! 2.0, [`CriConfig::cgroup_driver`] decides. A pod's cgroup is made and limited here before its first sandbox, and removed with its last. systemd is
-//! told of slices over the system bus, which takes the feature `logind`; without it their limits are lost when systemd reloads, until the agent writes them again.
+//! told of slices over the system bus, which takes the feature `logind`; without it their limits are lost when systemd reloads, until the kubelet writes them again.
 
 mod cgroup;
 mod config;

@@ -255,7 +255,7 @@ impl Dispatcher {
         }
     }
 
-    /// Ends all workers. They leave their containers to the next agent, with all that they have.
+    /// Ends all workers. They leave their containers to the next kubelet, with all that they have.
     pub(super) async fn finish(mut self) {
         self.tasks.shutdown().await;
     }

@@ -1,4 +1,4 @@
-//! The agent: a node's pods from the API server, each to its worker.
+//! The kubelet: a node's pods from the API server, each to its worker.
 
 mod allocations;
 mod dispatch;

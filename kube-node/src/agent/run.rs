@@ -1,4 +1,4 @@
-//! The agent itself.
+//! The kubelet itself.
 
 use futures::future::BoxFuture;
 use std::{collections::BTreeMap, sync::Arc};
@@ -49,8 +49,9 @@ macro_rules! together {
 
 /// Runs the pods that the API server gives to one node.
 ///
-/// It registers the Node, keeps its status and Lease, and drives one worker per pod. Dropping or shutting it down leaves containers running; the next agent
+/// It registers the Node, keeps its status and Lease, and drives one worker per pod. Dropping or shutting it down leaves containers running; the next kubelet
 /// over the same runtime adopts them.
+#[doc(alias = "kubelet")]
 pub struct Agent {
     client: Client,
     runtime: Arc<dyn Runtime>,
@@ -60,7 +61,7 @@ pub struct Agent {
     pub(super) table: PodTable,
     ready: watch::Sender<bool>,
     attached: Attached,
-    /// Static pods of the program around this agent.
+    /// Static pods of the program around this kubelet.
     given: Vec<Arc<Pod>>,
     /// Who tells when the machine is about to go.
     machine: Option<Arc<dyn ShutdownSource>>,
@@ -68,7 +69,7 @@ pub struct Agent {
     metrics: Metrics,
 }
 
-/// What the parts of an agent tell each other.
+/// What the parts of a kubelet tell each other.
 struct Shared {
     pressures: watch::Receiver<[bool; 3]>,
     devices: Arc<Devices>,
@@ -83,7 +84,7 @@ impl std::fmt::Debug for Agent {
 }
 
 impl Agent {
-    /// An agent that is not running yet. Fails with `Invalid` when the configuration cannot work, or when an earlier agent has left claims of devices that
+    /// A kubelet that is not running yet. Fails with `Invalid` when the configuration cannot work, or when an earlier kubelet has left claims of devices that
     /// cannot be read.
     pub fn new(
         client: Client,
@@ -113,7 +114,7 @@ impl Agent {
     }
 
     /// Runs these pods too, whatever the API server says, which shows them as it does those of [`Config::static_pod_path`]. They win over a
-    /// file's pod of the same name, and run until another agent is told of others.
+    /// file's pod of the same name, and run until another kubelet is told of others.
     ///
     /// Fails with `Invalid` for a pod that cannot run.
     pub fn with_static_pods(mut self, pods: impl IntoIterator<Item = Pod>) -> Result<Self> {
@@ -135,7 +136,7 @@ impl Agent {
         self.ready.subscribe()
     }
 
-    /// The node's HTTP interface for those who are `allowed`, which knows the agent's pods.
+    /// The node's HTTP interface for those who are `allowed`, which knows the kubelet's pods.
     pub fn server(&self, allowed: Allowed) -> KubeletServer {
         let server = KubeletServer::new(Arc::clone(&self.runtime), self.clock, allowed);
         server.with_agent(self.table.clone(), Arc::clone(&self.config), self.metrics.clone(), &self.client)

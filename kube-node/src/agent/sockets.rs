@@ -1,4 +1,4 @@
-//! The sockets in the agent's directory, which another kubelet may be serving.
+//! The sockets in the kubelet's directory, which another kubelet may be serving.
 
 use std::path::Path;
 

@@ -112,7 +112,7 @@ impl Keeper<'_> {
         )
     }
 
-    /// Other clusters of this machine have pods in the same class. With theirs counted, all agents write the same weight.
+    /// Other clusters of this machine have pods in the same class. With theirs counted, all kubelets write the same weight.
     async fn weigh(&self, (own, cpu_millis): &(Vec<String>, i64)) -> Result<()> {
         let group = self.context.config.cgroup(BURSTABLE);
         let foreign = self.tree.foreign_shares(&group, own).await?;

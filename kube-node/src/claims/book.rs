@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::checkpoint::{self, Entry};
 use crate::{Error, Result, volumes::blocking};
 
-/// The file's name in the agent's folder.
+/// The file's name in the kubelet's folder.
 const FILE: &str = "dra_manager_state";
 
 /// Namespace and name of a claim.
@@ -33,7 +33,7 @@ pub(super) struct Book {
 }
 
 impl Book {
-    /// That of an agent's folder `root`. Fails with `Invalid` when it makes no sense.
+    /// That of a kubelet's folder `root`. Fails with `Invalid` when it makes no sense.
     pub(super) fn open(root: &Path) -> Result<Self> {
         let path = root.join(FILE);
         let entries = checkpoint::read(&path)?.into_iter().map(|entry| (entry.key(), entry)).collect();

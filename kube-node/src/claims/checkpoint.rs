@@ -33,7 +33,7 @@ pub(super) struct Entry {
     /// The drivers of its devices, and what they have prepared.
     #[serde(rename = "DriverState", default, deserialize_with = "or_empty")]
     pub(super) drivers: BTreeMap<String, Driver>,
-    /// Whether this agent has seen all drivers prepare it. One that starts anew does not know whether it is still so.
+    /// Whether this kubelet has seen all drivers prepare it. One that starts anew does not know whether it is still so.
     #[serde(skip)]
     pub(super) is_prepared: bool,
 }

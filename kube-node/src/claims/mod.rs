@@ -5,7 +5,7 @@
 //! ended, the drivers take the devices back, and only then is the pod told to be over: others may get them at once.
 //!
 //! What is prepared is written down before a driver is asked, in the place and the words of upstream's kubelet (`dra_manager_state`), so that either goes on where the
-//! other has stopped. An agent that cannot read that does not start.
+//! other has stopped. A kubelet that cannot read that does not start.
 //!
 //! | module | what |
 //! |---|---|

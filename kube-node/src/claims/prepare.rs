@@ -40,7 +40,7 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// Those in the agent's folder; without one, nothing is ever prepared. Fails with `Invalid` when nobody can say what was prepared before.
+    /// Those in the kubelet's folder; without one, nothing is ever prepared. Fails with `Invalid` when nobody can say what was prepared before.
     pub(crate) fn open(client: Client, root: Option<&Path>) -> Result<Self> {
         let book = root.map(Book::open).transpose()?;
         let (drivers, turns, failures) = Default::default();

@@ -1,6 +1,6 @@
 //! Devices that nobody can prepare any more.
 //!
-//! A driver says in ResourceSlices what the node has. Without the driver, pods that got such a device would wait here for ever. So the agent deletes the node's
+//! A driver says in ResourceSlices what the node has. Without the driver, pods that got such a device would wait here for ever. So the kubelet deletes the node's
 //! slices when it starts, and those of a driver that was away for a while; a driver that is there makes its own again.
 
 use std::{collections::BTreeMap, time::Duration};

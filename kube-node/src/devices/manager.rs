@@ -28,7 +28,7 @@ use crate::seam::ContainerConfig;
 use crate::volumes::blocking;
 use crate::{Error, Result, seam};
 
-/// Where it is written down who has what, so that another agent knows.
+/// Where it is written down who has what, so that another kubelet knows.
 const FILE: &str = "devices.json";
 /// Between two attempts to listen for plugins.
 const RETRY: Duration = Duration::from_secs(10);
@@ -76,7 +76,7 @@ impl Grant {
         }
     }
 
-    /// Adds what was got to a container. What the container says itself counts more, and so do the agent's own notes.
+    /// Adds what was got to a container. What the container says itself counts more, and so do the kubelet's own notes.
     pub(crate) fn apply(&self, config: &mut ContainerConfig) {
         let is_new = |(name, _): &&(String, String)| !config.envs.iter().any(|(known, _)| known == name);
         let envs: Vec<_> = self.envs.iter().filter(is_new).cloned().collect();
@@ -128,7 +128,7 @@ pub(crate) struct Devices {
 }
 
 impl Devices {
-    /// Those in the agent's folder `root`, with what is known from before.
+    /// Those in the kubelet's folder `root`, with what is known from before.
     pub(crate) fn open(root: &Path) -> Self {
         let folder = root.join("device-plugins");
         let saved = read_json::<Saved>(&folder.join(FILE)).unwrap_or_else(|error| {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-/// The version that this agent speaks.
+/// The version that this kubelet speaks.
 pub(super) const VERSION: &str = "v1beta1";
 /// What a device is that can be used.
 pub(super) const HEALTHY: &str = "Healthy";
@@ -22,7 +22,7 @@ pub(super) struct Options {
 pub(super) struct Register {
     #[prost(string, tag = "1")]
     pub(super) version: String,
-    /// The name of the plugin's socket beside the agent's.
+    /// The name of the plugin's socket beside the kubelet's.
     #[prost(string, tag = "2")]
     pub(super) endpoint: String,
     #[prost(string, tag = "3")]

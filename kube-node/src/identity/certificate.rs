@@ -27,7 +27,7 @@ impl fmt::Debug for NodeCertificate {
 }
 
 impl NodeCertificate {
-    /// A certificate and its private key (PKCS#8), both PEM. Behind the certificate there may be those of its authorities.
+    /// A certificate and its private key (PKCS#8), both PEM. Behind the certificate there may be those of its CAs.
     ///
     /// # Errors
     /// [`Error::Invalid`] if there is no certificate.

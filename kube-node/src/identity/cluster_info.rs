@@ -1,4 +1,4 @@
-//! How a newcomer knows the cluster: by what it publishes, signed with the newcomer's own token, and by the hash of its authority's key.
+//! How a newcomer knows the cluster: by what it publishes, signed with the newcomer's own token, and by the hash of its CA's key.
 
 use std::collections::BTreeMap;
 
@@ -32,13 +32,13 @@ pub enum DiscoveryError {
         /// The token's id.
         id: String,
     },
-    /// The authority is not the one that was named.
+    /// The CA is not the one that was named.
     #[error("the cluster's authority has the hash {found}, not {expected}")]
     #[non_exhaustive]
     WrongAuthority {
         /// The hash that was given.
         expected: KeyHash,
-        /// The hash of the authority's key.
+        /// The hash of the CA's key.
         found: KeyHash,
     },
     /// What it publishes is not what newcomers need.
@@ -52,7 +52,7 @@ pub enum DiscoveryError {
 pub struct ClusterInfo {
     /// The API server, as `https://HOST:PORT`.
     pub server: String,
-    /// Its authority, PEM.
+    /// Its CA, PEM.
     pub ca_pem: String,
 }
 
@@ -86,7 +86,7 @@ impl ClusterInfo {
         Ok(Self { server: cluster.server.ok_or(missing("address"))?, ca_pem })
     }
 
-    /// Reads the ConfigMap's data and believes it only if the token has signed it and the authority's key has the hash.
+    /// Reads the ConfigMap's data and believes it only if the token has signed it and the CA's key has the hash.
     ///
     /// # Errors
     /// [`DiscoveryError`] says what is wrong.

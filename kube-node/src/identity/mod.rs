@@ -8,7 +8,7 @@
 //! | type | what it keeps |
 //! |---|---|
 //! | [`ClientIdentity`] | who the node is to the API server: a [`kube::Client`] that always shows the newest certificate |
-//! | [`ServingIdentity`] | what the agent serves logs and commands with, as something that TLS asks at each handshake |
+//! | [`ServingIdentity`] | what the kubelet serves logs and commands with, as something that TLS asks at each handshake |
 //! | [`ClusterInfo`] | what a cluster says of itself to a newcomer, believed by [`BootstrapToken`] and [`KeyHash`] |
 //!
 //! Both identities are kept in a folder under upstream's names (`kubelet-client-current.pem`, `kubelet-server-current.pem`) and renewed after 70 to

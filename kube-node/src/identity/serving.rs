@@ -15,7 +15,7 @@ use super::request::Purpose;
 use super::{IdentityConfig, NodeCertificate};
 use crate::{Error, Result};
 
-/// What a node's agent serves with.
+/// What a kubelet serves with.
 pub struct ServingIdentity {
     keeper: Keeper<Arc<CertifiedKey>>,
 }

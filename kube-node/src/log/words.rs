@@ -1,4 +1,4 @@
-//! A container's last words.
+//! A container's termination message.
 
 use std::{
     fs::OpenOptions,

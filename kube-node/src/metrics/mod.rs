@@ -1,4 +1,4 @@
-//! What the agent counts about itself, under the kubelet's names: for `/metrics` and `/metrics/probes`.
+//! What the kubelet counts about itself, under the kubelet's names: for `/metrics` and `/metrics/probes`.
 
 mod histogram;
 mod probes;
@@ -56,7 +56,7 @@ struct State {
     relisted: Option<Instant>,
 }
 
-/// One agent's metrics. Clones share them.
+/// One kubelet's metrics. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metrics(Arc<Mutex<State>>);
 

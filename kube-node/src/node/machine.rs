@@ -5,7 +5,7 @@ use std::path::Path;
 use super::pressure::Signals;
 use crate::config::Capacity;
 
-/// Facts that do not change while the agent runs.
+/// Facts that do not change while the kubelet runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Machine {
     pub(crate) machine_id: String,

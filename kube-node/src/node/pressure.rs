@@ -68,7 +68,7 @@ pub(crate) const SIGNALS: [&str; 6] = [
     "pid.available",
 ];
 
-/// Thresholds below which the node reports `MemoryPressure`, `DiskPressure` or `PIDPressure`, which keep new pods away from it, and drives pods away
+/// Thresholds below which the node reports `MemoryPressure`, `DiskPressure` or `PIDPressure`, which keep new pods away from it, and evicts pods
 /// until there is more.
 ///
 /// Read from the kubelet's own notation, a signal that is not named having no threshold:
@@ -144,7 +144,7 @@ impl EvictionHard {
     }
 }
 
-/// Thresholds that have to be crossed for a while until a pod is driven away, which then has time to end. By default there are none.
+/// Thresholds that have to be crossed for a while until a pod is evicted, which then has time to end. By default there are none.
 ///
 /// ```
 /// let thresholds = kube_node::EvictionSoft::new("memory.available<500Mi", "memory.available=1m30s")?;

@@ -1,4 +1,4 @@
-//! Plugins that are found by their sockets in the agent's folder `plugins_registry`, by upstream's protocol `pluginregistration`.
+//! Plugins that are found by their sockets in the kubelet's folder `plugins_registry`, by upstream's protocol `pluginregistration`.
 //!
 //! Whoever listens there is asked who it is, goes to the handler of its type, and hears how that went. It stays until its socket is gone, or another one of the same name is there.
 //! A plugin that is refused, or does not answer, is asked again after a while that gets longer.

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{Error, Result, log::Changes, volumes::blocking};
 
-/// The folder's name in the agent's.
+/// The folder's name in the kubelet's.
 const FOLDER: &str = "plugins_registry";
 /// Between two looks into the folder, beside those after the kernel has told of a change.
 const LOOK: Duration = Duration::from_secs(10);
@@ -41,7 +41,7 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Of an agent's folder `root`, with a handler for each type of plugin.
+    /// Of a kubelet's folder `root`, with a handler for each type of plugin.
     pub(crate) fn new(
         root: &Path,
         handlers: impl IntoIterator<Item = (&'static str, Arc<dyn Handler>)>,

@@ -185,7 +185,7 @@ pub(crate) fn container_config(
     })
 }
 
-/// Where a container writes its last words unless it says otherwise.
+/// Where a container writes its termination message unless it says otherwise.
 pub(crate) const TERMINATION_LOG: &str = "/dev/termination-log";
 
 fn annotations(pod: &Pod, container: &PodContainer, attempt: u32) -> BTreeMap<String, String> {

@@ -11,11 +11,11 @@ pub(crate) const SOURCE: &str = "kubernetes.io/config.source";
 pub(crate) const HASH: &str = "kubernetes.io/config.hash";
 /// The annotation that makes a pod of the API a mirror, of the static pod with this hash.
 pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
-/// The annotation that says since when this agent knows a static pod.
+/// The annotation that says since when this kubelet knows a static pod.
 pub(crate) const SEEN: &str = "kubernetes.io/config.seen";
 /// The source of static pods from files.
 pub(crate) const FILE: &str = "file";
-/// The source of static pods that the program around the agent describes.
+/// The source of static pods that the program around the kubelet describes.
 pub(crate) const PROCESS: &str = "process";
 
 /// What to do about one name.

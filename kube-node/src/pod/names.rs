@@ -1,4 +1,4 @@
-//! Labels and annotations on sandboxes and containers; they are upstream's, so that `crictl` and other tools understand them, and they are all that an agent needs to
+//! Labels and annotations on sandboxes and containers; they are upstream's, so that `crictl` and other tools understand them, and they are all that a kubelet needs to
 //! adopt what an earlier one started.
 
 pub(crate) const POD_NAME: &str = "io.kubernetes.pod.name";
@@ -12,5 +12,5 @@ pub(crate) const TERMINATION_MESSAGE_POLICY: &str = "io.kubernetes.container.ter
 /// The handler that a sandbox was made by. Not upstream's: there the runtime keeps it to itself.
 pub(crate) const RUNTIME_HANDLER: &str = "io.kubernetes.pod.runtimeHandler";
 pub(crate) const GRACE_PERIOD: &str = "io.kubernetes.pod.terminationGracePeriod";
-/// The annotation of a sandbox that names the root directory of the agent that made it.
+/// The annotation of a sandbox that names the root directory of the kubelet that made it.
 pub(crate) const AGENT_ROOT: &str = "cluster.local/kubelet-root-dir";

@@ -1,4 +1,4 @@
-//! Which pods a node takes that is short of something, and which it never drives away.
+//! Which pods a node takes that is short of something, and which it never evicts.
 
 use k8s_openapi::api::core::v1::{Pod, Toleration};
 

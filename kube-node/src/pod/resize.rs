@@ -70,7 +70,7 @@ fn told(pod: &Pod, is: impl Fn(&Told) -> bool) -> Option<&Told> {
     all.into_iter().find(|told| is(told))
 }
 
-/// What a pod may use that comes to this agent. Of one that has run here before, its status says it: a resize may have waited.
+/// What a pod may use that comes to this kubelet. Of one that has run here before, its status says it: a resize may have waited.
 pub(crate) fn allocated(pod: &Pod) -> Allocation {
     let of = |container: &Container| {
         let told = told(pod, |told| told.name == container.name && told.container_id.is_some());
@@ -192,7 +192,7 @@ pub(super) fn shown(
     given.filter(|given| Share::of(Some(given)) != Share::of(Some(&allowed))).cloned().unwrap_or(allowed)
 }
 
-/// What a container has that ran before this agent: what was told of it, as far as the runtime does not say otherwise.
+/// What a container has that ran before this kubelet: what was told of it, as far as the runtime does not say otherwise.
 pub(crate) fn adopted(
     pod: &Pod,
     status: &ContainerStatus,

@@ -1,4 +1,4 @@
-//! Which container has which devices, for monitors of the node: upstream's PodResources API `v1` on `pod-resources/kubelet.sock` in the agent's folder.
+//! Which container has which devices, for monitors of the node: upstream's PodResources API `v1` on `pod-resources/kubelet.sock` in the kubelet's folder.
 //!
 //! No container has CPUs or memory of its own, so nothing is told of these.
 //!

@@ -14,7 +14,7 @@ use crate::{Error, Result, rpc, volumes::blocking};
 /// Between two attempts to listen.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// Answers on the socket in the agent's folder `root`. Does not return.
+/// Answers on the socket in the kubelet's folder `root`. Does not return.
 pub(crate) async fn serve(root: &Path, sources: Sources) {
     loop {
         match listen(root).await {

@@ -67,7 +67,7 @@ impl Probing {
         Self { deciding, _readiness: JoinSet::new() }
     }
 
-    /// Probes a container that has started up. `spread` in 0..1 shifts the first attempt, so that probes of a restarted agent do not come all at once.
+    /// Probes a container that has started up. `spread` in 0..1 shifts the first attempt, so that probes of a restarted kubelet do not come all at once.
     pub(crate) fn steady(prober: Prober, spread: f64) -> Self {
         let (mut deciding, mut readiness) = (JoinSet::new(), JoinSet::new());
         let container = prober.target.container.clone();

@@ -1,4 +1,4 @@
-//! gRPC over sockets of this machine: with plugins, and with those who ask the agent.
+//! gRPC over sockets of this machine: with plugins, and with those who ask the kubelet.
 //!
 //! `link` asks on a socket, `server` answers on one.
 

@@ -15,7 +15,7 @@ const CONNECTIONS: usize = 256;
 /// Bytes of a connection that wait for the server.
 const BUFFER: usize = 32 << 10;
 
-/// Listens on a socket, in the place of what an earlier agent left there.
+/// Listens on a socket, in the place of what an earlier kubelet left there.
 pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
     let doing = || format!("listen on {}", socket.display());
     match std::fs::remove_file(socket) {

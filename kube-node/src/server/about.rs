@@ -1,4 +1,4 @@
-//! What the agent tells of itself: `/pods` and `/configz`.
+//! What the kubelet tells of itself: `/pods` and `/configz`.
 
 use std::time::Duration;
 

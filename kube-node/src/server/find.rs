@@ -2,7 +2,7 @@ use super::route::Place;
 use crate::seam::{ContainerFilter, ContainerStatus, Runtime};
 use crate::{Error, Result};
 
-/// The labels that every agent puts on a pod's containers.
+/// The labels that every kubelet puts on a pod's containers.
 const LABELS: [&str; 3] =
     ["io.kubernetes.pod.namespace", "io.kubernetes.pod.name", "io.kubernetes.container.name"];
 

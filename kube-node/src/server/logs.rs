@@ -23,7 +23,7 @@ use crate::{Error, Result};
 /// Pieces of a log that wait for a slow client.
 const QUEUE: usize = 4;
 
-/// Answers with a log. `pod` is what the agent knows of the pod; `None` if it knows no pods at all.
+/// Answers with a log. `pod` is what the kubelet knows of the pod; `None` if it knows no pods at all.
 pub(super) async fn answer(
     runtime: &dyn Runtime,
     at: &Place,

@@ -1,15 +1,15 @@
-//! The agent's HTTP interface, which the API server uses for logs, commands and ports: a tower service over a [`Runtime`].
+//! The kubelet's HTTP interface, which the API server uses for logs, commands and ports: a tower service over a [`Runtime`].
 //!
 //! | path | what it does |
 //! |---|---|
-//! | `/healthz` | says `ok`; needs no rights |
+//! | `/healthz` | says `ok`; needs no permissions |
 //! | `/containerLogs/NAMESPACE/POD/CONTAINER` | streams a log ([`crate::log::Query`]) |
 //! | `/exec/NAMESPACE/POD/CONTAINER` | runs a command, over SPDY or a WebSocket |
 //! | `/attach/NAMESPACE/POD/CONTAINER` | joins the main process's streams, over SPDY or a WebSocket |
 //! | `/portForward/NAMESPACE/POD` | connects to ports of the pod's loopback, over SPDY or a WebSocket |
 //! | `/stats/summary` | what the node, its pods, their containers and volumes use; with `only_cpu_and_memory=true` no more than that |
 //! | `/metrics/resource` | CPU and memory of the same as metrics, which autoscaling goes by |
-//! | `/metrics/cadvisor`, `/metrics`, `/metrics/probes` | more of containers, of the agent and of probes, for monitoring |
+//! | `/metrics/cadvisor`, `/metrics`, `/metrics/probes` | more of containers, of the kubelet and of probes, for monitoring |
 //! | `/pods`, `/configz` | the node's pods as a `PodList`, and its settings as a `KubeletConfiguration` |
 //! | `/logs/` | the files of [`Config::system_log_dir`]; links that lead out of it are not followed |
 //!
@@ -26,7 +26,7 @@
 //! | `/containerLogs/…` | `get` | `proxy` |
 //! | `/exec/…`, `/attach/…`, `/portForward/…` | `create`, also for a WebSocket's GET | `proxy` |
 //!
-//! # Measurements
+//! # Metrics
 //! CPU time and memory are those of the moment; `usageNanoCores` is a mean of 10 s or more. Files of volumes and logs are counted once a minute
 //! at most. Page faults, network and memory with all page cache are told of pods whose control groups are on this machine; any other
 //! pod uses what its containers do.
@@ -34,7 +34,7 @@
 //! # Upgrades
 //! Whoever passes a request on, as the API server does, must be able to tell whether the connection behind it still speaks HTTP, or
 //! somebody's next request would be taken for another's. So an upgrade happens only when all of this holds:
-//! - the client may use the interface, and what it wants exists: rights and names come first;
+//! - the client may use the interface, and what it wants exists: permissions and names come first;
 //! - `Connection` names `upgrade`, and `Upgrade` one protocol: `websocket`, by GET, of version 13 and with a key, or `SPDY/3.1`;
 //! - the request has no body;
 //! - the client offers a subprotocol that is spoken at that path: one of Kubernetes' channels over a WebSocket, or `v4.channel.k8s.io` over SPDY, for commands;
@@ -111,7 +111,7 @@ impl Allowed {
     }
 }
 
-/// The agent's HTTP interface. Clones share everything.
+/// The kubelet's HTTP interface. Clones share everything.
 #[derive(Clone)]
 pub struct KubeletServer {
     runtime: Arc<dyn Runtime>,
@@ -121,7 +121,7 @@ pub struct KubeletServer {
     stats: Arc<Collector>,
 }
 
-/// What only the server of an agent has.
+/// What only the server of a kubelet has.
 struct OfAgent {
     pods: PodTable,
     config: Arc<Config>,
@@ -143,7 +143,7 @@ impl KubeletServer {
         Self { runtime, clock, allowed: Arc::new(allowed), agent: None, stats }
     }
 
-    /// Knows the agent's pods and settings too.
+    /// Knows the kubelet's pods and settings too.
     pub(crate) fn with_agent(
         self,
         pods: PodTable,

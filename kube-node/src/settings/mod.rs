@@ -17,27 +17,27 @@ use serde_json::Value;
 use self::document::{API_VERSION, Document, KIND};
 use crate::{Config, Error, Result, adapter::cri::CgroupDriver};
 
-/// What a `KubeletConfiguration` of `kubelet.config.k8s.io/v1beta1` says about an agent and the process around it.
+/// What a `KubeletConfiguration` of `kubelet.config.k8s.io/v1beta1` says about a kubelet and the process around it.
 ///
 /// Fields without an effect are [named with their reasons](Settings::ignored): anonymous access, `AlwaysAllow` and the times for
 /// which reviews are kept, feature gates, logs, profiling and tracing, rates of clients and of pulls, health ports, system cgroups, and
 /// the options of managers that are not here.
 ///
-/// Refused is what would have to keep something from happening that this agent does not keep from it, or what it would have to do and does not:
+/// Refused is what would have to keep something from happening that this kubelet does not keep from it, or what it would have to do and does not:
 /// exclusive CPUs and memory (`cpuManagerPolicy`, `memoryManagerPolicy`, `topologyManagerPolicy`, `reservedSystemCPUs`),
 /// `podsPerCore`, swap for containers, `staticPodURL`, and interfaces or registration that are turned off, among others.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Settings {
-    /// For [`Agent::new`](crate::Agent::new); the node's name and addresses and the agent's directory are for the process to find out.
+    /// For [`Agent::new`](crate::Agent::new); the node's name and addresses and the kubelet's directory are for the process to find out.
     pub agent: Config,
-    /// Where to serve the agent's HTTP interface; `None` for nowhere.
+    /// Where to serve the kubelet's HTTP interface; `None` for nowhere.
     pub address: Option<SocketAddr>,
     /// The serving certificate, PEM.
     pub tls_cert_file: Option<PathBuf>,
     /// Its private key, PEM.
     pub tls_private_key_file: Option<PathBuf>,
-    /// The authority of clients, PEM.
+    /// The CA of clients, PEM.
     pub client_ca_file: Option<PathBuf>,
     /// Whether the client certificate is renewed through the API.
     pub rotate_certificates: bool,
@@ -135,7 +135,7 @@ fn drop_nulls(value: &mut Value) {
     }
 }
 
-/// Refuses what the agent cannot keep to, and returns what has no effect.
+/// Refuses what the kubelet cannot keep to, and returns what has no effect.
 fn look_through(document: &Document) -> Result<Vec<(String, &'static str)>> {
     let mut ignored = Vec::new();
     let (authentication, authorization) = (&document.authentication, &document.authorization);

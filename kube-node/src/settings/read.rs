@@ -1,4 +1,4 @@
-//! From the fields of a `KubeletConfiguration` to those of the agent.
+//! From the fields of a `KubeletConfiguration` to those of the kubelet.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -25,7 +25,7 @@ fn set<T>(field: &mut T, said: Option<T>) {
 }
 
 impl Settings {
-    /// What is for the process around the agent.
+    /// What is for the process around the kubelet.
     pub(super) fn read_process(&mut self, document: &Document) -> Result<()> {
         let port = document.port.filter(|port| *port != 0).unwrap_or(10250);
         let address = document.address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
@@ -68,7 +68,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Limits of pods, and of the agent's process.
+    /// Limits of pods, and of the kubelet's process.
     pub(super) fn read_cgroups(&mut self, document: &Document) -> Result<()> {
         let agent = &mut self.agent;
         set(&mut agent.cgroup_root, Some(document.cgroup_root.clone()).filter(|root| !root.is_empty()));

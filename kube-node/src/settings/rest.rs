@@ -1,4 +1,4 @@
-//! Fields of a `KubeletConfiguration` that say nothing new to this agent: those without an effect, and those of which it can keep to one value only.
+//! Fields of a `KubeletConfiguration` that say nothing new to this kubelet: those without an effect, and those of which it can keep to one value only.
 
 use serde_json::{Value, json};
 
@@ -75,19 +75,19 @@ pub(super) fn reason(name: &str) -> Option<&'static str> {
     IDLE.iter().find(|(known, _)| *known == name).map(|(_, reason)| *reason)
 }
 
-/// Why the agent cannot keep to what a field says, if so.
+/// Why the kubelet cannot keep to what a field says, if so.
 pub(super) fn refusal(name: &str, value: &Value) -> Option<String> {
     let (values, reason) = kept(name)?;
     let is_kept = values.contains(value) || (is_nothing(value) && !value.is_boolean());
     (!is_kept).then(|| format!("invalid configuration: {name}: {value} is not supported: {reason}"))
 }
 
-/// Whether the agent can keep to some of a field's values.
+/// Whether the kubelet can keep to some of a field's values.
 pub(super) fn is_kept(name: &str) -> bool {
     kept(name).is_some()
 }
 
-/// The values that the agent can keep to, with the reason; `None` for other fields.
+/// The values that the kubelet can keep to, with the reason; `None` for other fields.
 fn kept(name: &str) -> Option<(Vec<Value>, &'static str)> {
     let (values, reason) = match name {
         "cpuCFSQuota" => (json!([true]), "limits of CPU always hold"),
@@ -121,7 +121,7 @@ fn kept(name: &str) -> Option<(Vec<Value>, &'static str)> {
     Some((values.as_array().cloned().unwrap_or_default(), reason))
 }
 
-/// Whether a field says nothing: it is empty, zero or off, as kubeadm writes those that it leaves to the agent.
+/// Whether a field says nothing: it is empty, zero or off, as kubeadm writes those that it leaves to the kubelet.
 pub(super) fn is_nothing(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,

@@ -34,7 +34,7 @@ pub(super) struct Inputs {
     pub(super) elsewhere: Option<NodeStats>,
     pub(super) machine: Files,
     pub(super) members: Vec<(Member, ContainerStats)>,
-    /// The agent's pods by uid.
+    /// The kubelet's pods by uid.
     pub(super) pods: HashMap<String, Kept>,
     /// What their control groups say, and that of all of them.
     pub(super) groups: HashMap<String, Found>,

@@ -32,7 +32,7 @@ pub(crate) struct Collector {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
     since: Timestamp,
-    /// The agent's settings and pods, where there is an agent.
+    /// The kubelet's settings and pods, where there is a kubelet.
     agent: Option<(Arc<Config>, PodTable)>,
     memory: Mutex<(Roster, Rates)>,
     disks: Mutex<Disks>,

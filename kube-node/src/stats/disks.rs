@@ -108,7 +108,7 @@ fn count(config: &Config, pod: PodRef, at: Timestamp) -> (String, Arc<OnDisk>) {
     (pod.uid, Arc::new(found))
 }
 
-/// The file system of the agent's folder.
+/// The file system of the kubelet's folder.
 pub(super) async fn own(config: &Arc<Config>) -> Result<[Left; 2]> {
     let config = Arc::clone(config);
     blocking(move || Ok(disk_left(&config.root_dir))).await

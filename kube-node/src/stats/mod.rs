@@ -1,4 +1,4 @@
-//! What the node, its pods and their containers use, as the agent tells it: upstream's Summary API, and metrics as text.
+//! What the node, its pods and their containers use, as the kubelet tells it: upstream's Summary API, and metrics as text.
 //!
 //! | what | where it is from |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The metrics that the agent serves, under upstream's names.
+//! The metrics that the kubelet serves, under upstream's names.
 
 use jiff::Timestamp;
 
@@ -115,7 +115,7 @@ pub(crate) fn resource(summary: Option<&Summary>) -> String {
     text.finish()
 }
 
-/// `/metrics`: the agent itself, and the claims that its pods use.
+/// `/metrics`: the kubelet itself, and the claims that its pods use.
 pub(crate) fn kubelet(summary: &Summary, known: &[ContainerStatus]) -> String {
     let mut text = Text::default();
     text.metric("kubelet_node_name", Gauge, "[ALPHA] The node's name; always 1");

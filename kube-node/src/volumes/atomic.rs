@@ -1,7 +1,7 @@
 //! Replaces all files of a volume at once: they live in a directory named by time, `..data` points to it, and what the user sees are links through `..data`.
 //!
 //! Renaming the link is the moment of the change, so a reader that opened the directory sees the old or the new files, never both. What is
-//! found in the volume is compared and replaced, never believed: containers of an earlier agent could write there.
+//! found in the volume is compared and replaced, never believed: containers of an earlier kubelet could write there.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ use crate::{Error, Result};
 pub(crate) struct File {
     pub(crate) data: Vec<u8>,
     pub(crate) mode: u32,
-    /// The user it belongs to when that is not the agent's.
+    /// The user it belongs to when that is not the kubelet's.
     pub(crate) owner: Option<u32>,
 }
 

@@ -57,18 +57,18 @@ impl PodDirs {
         self.root.join("containers")
     }
 
-    /// The file for the last words of an instance of a container.
+    /// The file for the termination message of an instance of a container.
     pub(crate) fn termination_log(&self, container: &str, attempt: u32) -> PathBuf {
         self.containers().join(container).join(attempt.to_string())
     }
 }
 
-/// Makes a directory of the agent's own, with those above it. Others do not get in.
+/// Makes a directory of the kubelet's own, with those above it. Others do not get in.
 pub(crate) fn make(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o750).create(path)
 }
 
-/// Closes the agent's directory when the agent starts, before anything else is known to work.
+/// Closes the kubelet's directory when the kubelet starts, before anything else is known to work.
 pub(crate) async fn keep_private(config: &Config) {
     let root = config.root_dir.clone();
     if config.files == Files::Write
@@ -79,8 +79,8 @@ pub(crate) async fn keep_private(config: &Config) {
     }
 }
 
-/// Makes the agent's directory and closes it to everybody else, also where it has been open before: below it are tokens of service accounts,
-/// environments and volumes that anybody may write to. A place that is everybody's (`/`, `/tmp`) stays so; then what the agent has there is closed.
+/// Makes the kubelet's directory and closes it to everybody else, also where it has been open before: below it are tokens of service accounts,
+/// environments and volumes that anybody may write to. A place that is everybody's (`/`, `/tmp`) stays so; then what the kubelet has there is closed.
 pub(super) fn close(root: &Path) -> Result<()> {
     std::fs::create_dir_all(root).map_err(during("create", root))?;
     let top = std::fs::metadata("/").map_err(during("look at", Path::new("/")))?;

@@ -2,7 +2,7 @@
 //!
 //! Who uses what is on disk only, in upstream's places: `vol_data.json` in a pod's volume directory says that the pod uses a volume,
 //! `vol_data.json` in a staging directory says that the volume is staged. A note is made before the driver is asked and removed after it has
-//! answered, so an agent that was killed in between finds everything that may have to be undone.
+//! answered, so a kubelet that was killed in between finds everything that may have to be undone.
 
 use std::{
     collections::{BTreeSet, HashMap},

@@ -1,4 +1,4 @@
-//! Files that a container has mounted one by one: `/etc/hosts` and the one for its last words.
+//! Files that a container has mounted one by one: `/etc/hosts` and the one for its termination message.
 
 use std::{
     fs::{File, OpenOptions, Permissions},

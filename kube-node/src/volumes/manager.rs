@@ -50,7 +50,7 @@ pub(crate) struct HostVolume {
 pub(crate) enum Writer {
     /// Containers, unless their mounts say otherwise.
     Containers,
-    /// The agent, which replaces the files when their sources change.
+    /// The kubelet, which replaces the files when their sources change.
     Agent,
     /// Nobody on this node.
     Nobody,
@@ -74,7 +74,7 @@ pub(crate) struct VolumeManager {
     sources: Sources,
     pub(super) drivers: Drivers,
     attached: Attached,
-    /// Whether the agent's directory is closed to other users of the machine.
+    /// Whether the kubelet's directory is closed to other users of the machine.
     closed: OnceCell<()>,
 }
 
@@ -105,7 +105,7 @@ impl VolumeManager {
         PodDirs::new(&self.config.root_dir, uid)
     }
 
-    /// Closes the agent's directory to other users, once.
+    /// Closes the kubelet's directory to other users, once.
     async fn close(&self) -> Result<()> {
         let root = self.config.root_dir.clone();
         self.closed.get_or_try_init(|| blocking(move || dirs::close(&root))).await.copied()
@@ -230,7 +230,7 @@ impl VolumeManager {
     }
 
     /// Takes volumes off the node that none of its pods uses any more, now and then and whenever a pod has gone. It also finds what an earlier
-    /// agent left. Pods do not wait for it: a driver that cannot let go of a volume is no reason to keep a pod.
+    /// kubelet left. Pods do not wait for it: a driver that cannot let go of a volume is no reason to keep a pod.
     pub(crate) async fn unstage_unused(&self, every: Duration, shutdown: CancellationToken) {
         if self.config.files == Files::Skip {
             return;

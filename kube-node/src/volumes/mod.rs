@@ -3,7 +3,7 @@
 //! A volume's directory is `<root>/pods/<uid>/volumes/kubernetes.io~<plugin>/<name>`, as upstream, so that tools that look there find it.
 //!
 //! # What is trusted
-//! The directories down to a volume are the agent's, and closed to other users of the machine. What is in a volume is somebody else's, also where
+//! The directories down to a volume are the kubelet's, and closed to other users of the machine. What is in a volume is somebody else's, also where
 //! containers cannot write today: no name, link or file type found there is believed. `folder` has the only ways to it: the kernel keeps
 //! every look inside, only regular files are read, and no more of them than is expected.
 //!

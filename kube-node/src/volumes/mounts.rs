@@ -22,7 +22,7 @@ use crate::{
     seam::{ImageMount, Mount, MountPropagation},
 };
 
-/// All mounts of an instance of a container, with `/etc/hosts` and the file for its last words; makes those files. Blocking.
+/// All mounts of an instance of a container, with `/etc/hosts` and the file for its termination message; makes those files. Blocking.
 ///
 /// `net` is the pod's addresses and the cluster's domain.
 pub(crate) fn container_mounts(
@@ -78,7 +78,7 @@ fn volume_of<'a>(pod: &'a Pod, name: &str) -> Option<&'a Volume> {
     pod.spec.as_ref()?.volumes.as_ref()?.iter().find(|volume| volume.name == name)
 }
 
-/// Whether the agent has made a volume of memory.
+/// Whether the kubelet has made a volume of memory.
 fn is_in_memory(pod: &Pod, volume: &str) -> bool {
     volume_of(pod, volume).is_some_and(|volume| {
         let medium = volume.empty_dir.as_ref().and_then(|source| source.medium.as_deref());

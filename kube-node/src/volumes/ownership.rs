@@ -15,7 +15,7 @@ use crate::{Error, Result, pod::security::pod_context};
 const FILES: u32 = 0o660;
 /// And with folders, which pass the group on.
 const FOLDERS: u32 = 0o2770;
-/// How deeply folders may be nested; each level is an open file of the agent.
+/// How deeply folders may be nested; each level is an open file of the kubelet.
 const DEEPEST: usize = 512;
 
 /// A pod's `fsGroup` and when it is applied to a volume that has files already.

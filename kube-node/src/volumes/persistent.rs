@@ -1,4 +1,4 @@
-//! Folders that are persistent volumes, beside each other in one that is the agent's.
+//! Folders that are persistent volumes, beside each other in one that is the kubelet's.
 
 use std::{
     ffi::OsStr,

@@ -13,7 +13,7 @@ use crate::seam::Mount;
 /// Files that runtimes mount by themselves.
 const RUNTIMES: [&str; 2] = ["/etc/hostname", "/etc/resolv.conf"];
 
-/// Makes the mount points that a container needs inside volumes that only the agent writes: a runtime makes all others by itself. What cannot be made
+/// Makes the mount points that a container needs inside volumes that only the kubelet writes: a runtime makes all others by itself. What cannot be made
 /// is the runtime's to tell.
 pub(super) fn make_all<'a>(volumes: impl Iterator<Item = &'a HostVolume> + Clone, mounts: &[Mount]) {
     let own = mounts

@@ -1,7 +1,7 @@
 //! A part of a volume, by the path that a container's mount names.
 //!
 //! The volume may be a container's to write, with links in it that lead anywhere. As upstream, a link counts as long as it stays in the
-//! volume; the kernel sees to that while it follows it. What was found is then mounted at a place of the agent's own, since a runtime takes
+//! volume; the kernel sees to that while it follows it. What was found is then mounted at a place of the kubelet's own, since a runtime takes
 //! a path, and between two looks at a path in the volume it may have become another.
 
 use std::{

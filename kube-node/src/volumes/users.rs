@@ -17,7 +17,7 @@ pub(super) const SIMULATED: IdRange = IdRange::new(LENGTH, LENGTH);
 /// Whose subordinate IDs pods get, if the machine has set some aside.
 const OWNER: &str = "kubelet";
 
-/// Taken while a range is chosen, by all agents of a process.
+/// Taken while a range is chosen, by all kubelets of a process.
 static CHOOSING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
 #[derive(Serialize, Deserialize)]
@@ -59,7 +59,7 @@ pub(super) fn allocate(dirs: &PodDirs) -> Result<IdRange> {
     Ok(range)
 }
 
-/// The range by which the agent itself shifts the owners of files in memory, on a kernel that has no idmapped mounts of tmpfs.
+/// The range by which the kubelet itself shifts the owners of files in memory, on a kernel that has no idmapped mounts of tmpfs.
 pub(super) fn shift_in_memory(users: Option<IdRange>) -> Option<IdRange> {
     users.filter(|_| Version::running() < Version(6, 3))
 }

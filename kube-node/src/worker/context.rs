@@ -39,7 +39,7 @@ pub(crate) enum Latest {
     Gone(Timestamp),
 }
 
-/// What the agent tells a pod's worker.
+/// What the kubelet tells a pod's worker.
 #[derive(Debug, Clone)]
 pub(crate) struct News {
     /// The pod, with the resources that it may use.

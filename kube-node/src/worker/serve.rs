@@ -10,7 +10,7 @@ use super::{Admission, Context, Latest, News, Worker};
 use crate::pod::{backoff::Backoff, spec::pod_ref};
 
 /// Runs a pod's worker to its end. One that panics is named in the log, and another one takes its place after 10 s, doubling to 5 min: it finds what
-/// runs as the worker of a new agent does, and what was begun is cancelled.
+/// runs as the worker of a new kubelet does, and what was begun is cancelled.
 pub(crate) async fn serve(
     context: Arc<Context>,
     mut pod: Arc<Pod>,

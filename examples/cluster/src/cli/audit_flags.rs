@@ -18,7 +18,7 @@ pub type Told = (Policy, Arc<dyn AuditSink>);
 /// Who did what, and where that is written.
 #[derive(Debug, Args)]
 pub struct AuditFlags {
-    /// Which requests are told about, and how much: a Policy of audit.k8s.io/v1. Nothing is told without one.
+    /// The audit policy, a Policy of audit.k8s.io/v1. Without one nothing is audited.
     #[arg(long, value_name = "FILE")]
     audit_policy_file: Option<PathBuf>,
     /// The file that events are written to; `-` is standard output.

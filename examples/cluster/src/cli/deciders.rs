@@ -16,7 +16,7 @@ use crate::cli::Failure;
 /// The flags `--authorization-…`.
 #[derive(Debug, Args)]
 pub struct DeciderFlags {
-    /// Who decides what somebody may do, one after another: Node, RBAC, ABAC, Webhook, AlwaysAllow, AlwaysDeny.
+    /// Authorizers, in order: Node, RBAC, ABAC, Webhook, AlwaysAllow, AlwaysDeny.
     #[arg(long, default_value = "Node,RBAC", value_delimiter = ',', value_name = "MODES")]
     authorization_mode: Vec<String>,
     /// An AuthorizationConfiguration, instead of the other flags about this. It takes effect when it changes.
@@ -31,10 +31,10 @@ pub struct DeciderFlags {
     /// The version of SubjectAccessReview that it gets.
     #[arg(long, default_value = "v1beta1", value_name = "VERSION")]
     authorization_webhook_version: ReviewVersion,
-    /// How long a yes of that server is good.
+    /// How long the webhook's authorized responses are cached.
     #[arg(long, default_value = "5m", value_name = "TIME")]
     authorization_webhook_cache_authorized_ttl: SignedDuration,
-    /// How long a no of that server is good.
+    /// How long the webhook's unauthorized responses are cached.
     #[arg(long, default_value = "30s", value_name = "TIME")]
     authorization_webhook_cache_unauthorized_ttl: SignedDuration,
 }

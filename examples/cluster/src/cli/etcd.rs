@@ -20,7 +20,7 @@ const PREFIX: &str = "/registry";
 /// How an etcd cluster is used, wherever it is.
 #[derive(Args, Clone, Debug)]
 pub struct EtcdFlags {
-    /// The authority of etcd's certificates, PEM [default: the machine's].
+    /// The CA of etcd's certificates, PEM [default: the machine's].
     #[arg(long, value_name = "FILE")]
     etcd_cafile: Option<PathBuf>,
     /// The certificate shown to etcd, PEM.
@@ -32,7 +32,7 @@ pub struct EtcdFlags {
     /// What all keys in etcd begin with, so that several clusters can share one; objects lie below PREFIX/registry then.
     #[arg(long, default_value = PREFIX, value_name = "PREFIX")]
     etcd_prefix: String,
-    /// How often old revisions are forgotten in etcd; 0s leaves that to others.
+    /// How often etcd is compacted; 0s leaves that to others.
     #[arg(long, default_value = "5m", value_name = "DURATION")]
     etcd_compaction_interval: SignedDuration,
 }

@@ -190,7 +190,7 @@ fn report(name: &str, checks: &[Check], verbose: bool) -> Answer {
 }
 
 impl Endpoint {
-    /// The serving identity and an authority that has signed nobody else's certificate.
+    /// The serving identity and a CA that has signed nobody else's certificate.
     fn identity(&self) -> Result<(Identity, String), Failure> {
         if let Some((cert, key)) = &self.identity {
             let read = |path: &PathBuf| {

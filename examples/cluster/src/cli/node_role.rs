@@ -1,4 +1,4 @@
-//! What a node's process needs beside the agent: the embedded runtime with its network or one that speaks CRI, and the agent's HTTP
+//! What a node's process needs beside the kubelet: the embedded runtime with its network or one that speaks CRI, and the kubelet's HTTP
 //! interface over TLS.
 
 pub(crate) mod images;
@@ -88,7 +88,7 @@ pub async fn serve_kubelet(
     serve_kubelet_at(agent, Shown::Always(identity), ca_pem, anywhere(port), shutdown).await
 }
 
-/// The same with a certificate that is renewed while the agent runs.
+/// The same with a certificate that is renewed while the kubelet runs.
 ///
 /// # Errors
 /// As [`serve_kubelet`].

@@ -13,7 +13,7 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 /// How often it is looked whether a right counts.
 const PATIENCE: usize = 2_000;
 
-/// The role with the rights of all controllers.
+/// The role with the permissions of all controllers.
 const CONTROLLERS: &str = "controllers-of-one-process";
 
 /// Lets the user `system:kube-controller-manager` do what all controllers may do. It has the right to make tokens for the service accounts that
@@ -38,7 +38,7 @@ pub async fn grant_controllers(admin: &Client) -> Result<(), Failure> {
     grant(admin, CONTROLLERS, &rules, &user).await
 }
 
-/// Takes these rights away, if they were given.
+/// Takes these permissions away, if they were given.
 ///
 /// # Errors
 /// If the API server refuses it.
@@ -140,7 +140,7 @@ pub async fn grant_dns(admin: &Client) -> Result<(), Failure> {
 /// The account that asks the nodes what their pods use.
 pub const METRICS_ACCOUNT: &str = "system:serviceaccount:kube-system:metrics-server";
 
-/// Gives that account what it needs, and lets everybody see measurements who may see the pods, as upstream's metrics-server comes with.
+/// Gives that account what it needs, and lets everybody see metrics who may see the pods, as upstream's metrics-server comes with.
 ///
 /// # Errors
 /// If the API server refuses it.

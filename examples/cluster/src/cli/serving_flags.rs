@@ -36,13 +36,13 @@ pub struct ServingFlags {
     tls_private_key_file: Option<PathBuf>,
     #[command(flatten)]
     tls: TlsFlags,
-    /// The kubeconfig to ask with who a caller of /metrics is [default: --authorization-kubeconfig].
+    /// The kubeconfig for authenticating callers of /metrics [default: --authorization-kubeconfig].
     #[arg(long, value_name = "FILE")]
     authentication_kubeconfig: Option<PathBuf>,
-    /// The kubeconfig to ask with whether a caller may read it; without one everybody may.
+    /// The kubeconfig for authorizing callers of /metrics; without one all are allowed.
     #[arg(long, value_name = "FILE")]
     authorization_kubeconfig: Option<PathBuf>,
-    /// The authority whose certificates say who a caller of /metrics is, PEM [default: that of the API server].
+    /// The CA for client certificates of callers of /metrics, PEM [default: that of the API server].
     #[arg(long, value_name = "FILE")]
     client_ca_file: Option<PathBuf>,
 }
@@ -51,7 +51,7 @@ pub struct ServingFlags {
 const PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The authority of clients' certificates, as the API server tells it to servers beside it.
+/// The CA of clients' certificates, as the API server tells it to servers beside it.
 async fn told(client: &Client) -> Option<String> {
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), "kube-system");
     let since = Instant::now();

@@ -32,7 +32,7 @@ pub struct UserFlags {
     /// Whether tokens that pods get unasked live for a year.
     #[arg(long, default_value_t = true, num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set, value_name = "BOOL")]
     service_account_extend_token_expiration: bool,
-    /// Whom tokens must be meant for [default: the issuers].
+    /// Accepted token audiences [default: the issuers].
     #[arg(long, value_delimiter = ',', value_name = "AUDIENCES")]
     api_audiences: Vec<String>,
     /// Whether requests without credentials are let in, as system:anonymous [default: true].
@@ -47,13 +47,13 @@ pub struct UserFlags {
     /// An AuthenticationConfiguration: providers of users, and who may come without credentials. Providers take effect when it changes.
     #[arg(long, conflicts_with = "oidc_issuer_url", value_name = "FILE")]
     authentication_config: Option<PathBuf>,
-    /// A server that is asked whose a token is, as a kubeconfig.
+    /// The kubeconfig of the token authentication webhook.
     #[arg(long, value_name = "FILE")]
     authentication_token_webhook_config_file: Option<PathBuf>,
     /// The version of TokenReview that it gets.
     #[arg(long, default_value = "v1beta1", value_name = "VERSION")]
     authentication_token_webhook_version: ReviewVersion,
-    /// For how long its answers are good.
+    /// How long the webhook's responses are cached.
     #[arg(long, default_value = "2m", value_name = "TIME")]
     authentication_token_webhook_cache_ttl: SignedDuration,
     #[command(flatten)]
@@ -66,10 +66,10 @@ struct OidcFlags {
     /// An OpenID Connect provider whose users are recognized.
     #[arg(long, requires = "oidc_client_id", value_name = "URL")]
     oidc_issuer_url: Option<String>,
-    /// Whom its tokens must be meant for.
+    /// The audience that its tokens must have.
     #[arg(long, requires = "oidc_issuer_url", value_name = "ID")]
     oidc_client_id: Option<String>,
-    /// Its authorities, PEM [default: the machine's].
+    /// Its CAs, PEM [default: the machine's].
     #[arg(long, requires = "oidc_issuer_url", value_name = "FILE")]
     oidc_ca_file: Option<PathBuf>,
     /// The claim with the user's name.
@@ -106,7 +106,7 @@ impl UserFlags {
         self.service_account_issuer.first().cloned().unwrap_or_default()
     }
 
-    /// Whom tokens must be meant for.
+    /// Accepted token audiences.
     pub fn audiences(&self) -> Vec<String> {
         let given = !self.api_audiences.is_empty();
         if given { &self.api_audiences } else { &self.service_account_issuer }.clone()

@@ -72,7 +72,7 @@ fn load() -> io::Result<()> {
     }
 }
 
-/// The default profile for an agent that runs under the profile `agent`. Under the rules of a later ABI than 3.0, whatever that adds would be denied.
+/// The default profile for a kubelet that runs under the profile `agent`. Under the rules of a later ABI than 3.0, whatever that adds would be denied.
 fn text(agent: &str, has_abi: bool) -> String {
     format!(
         "{}{}",

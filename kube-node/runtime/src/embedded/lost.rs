@@ -1,5 +1,5 @@
 //! Sandboxes and containers whose records are lost. They may run: what they are is found again by their folders' names, in the cgroups and with the
-//! supervisors, and ended, so that nothing runs beside what the agent makes in its place.
+//! supervisors, and ended, so that nothing runs beside what the kubelet makes in its place.
 
 use kube_node_seam::SandboxConfig;
 use kube_node_seam::{Error, Result};
@@ -53,7 +53,7 @@ impl Inner {
 }
 
 impl EmbeddedRuntime {
-    /// Ends all that is lost. What cannot be ended stays listed, for the agent to see.
+    /// Ends all that is lost. What cannot be ended stays listed, for the kubelet to see.
     pub(super) async fn end_lost(&self) {
         let (sandboxes, containers): (Vec<String>, Vec<String>) = {
             let state = self.inner.state.lock();

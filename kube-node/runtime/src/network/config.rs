@@ -8,7 +8,7 @@ use kube_node_seam::{Error, Result};
 /// Settings of [`RoutedNetwork`](super::RoutedNetwork).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkConfig {
-    /// Where address leases are kept; made when missing. Must survive restarts of the agent, need not survive those of the machine.
+    /// Where address leases are kept; made when missing. Must survive restarts of the kubelet, need not survive those of the machine.
     pub state_dir: PathBuf,
     /// Destinations that pods reach under their own address, normally the whole cluster's pod range. Default: none, so that only the
     /// node's own range is spared from masquerading.

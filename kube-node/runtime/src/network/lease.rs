@@ -1,4 +1,4 @@
-//! Which sandbox has which address: one file per address, named after it, so that a restart of the agent finds all of them.
+//! Which sandbox has which address: one file per address, named after it, so that a restart of the kubelet finds all of them.
 //!
 //! These files are not synced, unlike other state: a restart of the machine ends every sandbox, and no pod should wait for the disk to have its
 //! address written.

@@ -1,4 +1,4 @@
-//! The agent's side of a supervisor.
+//! The kubelet's side of a supervisor.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

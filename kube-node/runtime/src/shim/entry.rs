@@ -59,7 +59,7 @@ fn run(config: Option<OsString>) -> i32 {
     }
 }
 
-/// Tells the agent, which reads no further than this line.
+/// Tells the kubelet, which reads no further than this line.
 fn announce(text: &str) {
     let _nobody = writeln!(io::stdout(), "\n{text}").and_then(|()| io::stdout().flush());
 }

@@ -10,7 +10,7 @@ use super::conn::HIGH_WATER;
 pub(super) struct Forward {
     socket: TcpStream,
     pending: Vec<u8>,
-    /// The agent sends no more.
+    /// The kubelet sends no more.
     ended: bool,
     /// The pod's side has sent its last byte.
     pub(super) remote_ended: bool,

@@ -1,7 +1,7 @@
-//! The supervisor of one pod: a small process that owns the pod's namespaces and containers and outlives the node agent.
+//! The supervisor of one pod: a small process that owns the pod's namespaces and containers and outlives the kubelet.
 //!
 //! Creating a container means forking, and forking a process with many threads is not safe: a lock held by another thread at
-//! that moment stays locked in the child for ever. The agent is such a process, so it never forks. It starts one supervisor per
+//! that moment stays locked in the child for ever. The kubelet is such a process, so it never forks. It starts one supervisor per
 //! pod by executing itself again under the name [`PROGRAM_NAME`]; [`maybe_run`], called as the first line of `main`, notices
 //! that name and turns the process into a supervisor before any thread exists.
 //!
@@ -13,13 +13,13 @@
 //!
 //! The supervisor is single-threaded: one `poll` loop over its socket, the standard streams of its processes and their process
 //! descriptors. It creates and holds the pod's network, IPC and UTS namespaces, starts containers from OCI bundles, writes their
-//! logs in the CRI format, and notes each exit in a state file before telling anybody, so that nothing that happens while the agent
+//! logs in the CRI format, and notes each exit in a state file before telling anybody, so that nothing that happens while the kubelet
 //! is away is lost. Needs Linux 5.12.
 //!
 //! | module | what |
 //! |---|---|
 //! | `protocol` | requests, replies, events and their framing on the supervisor's socket |
-//! | `client` | the agent's side: [`ShimClient`], and [`start`] which starts a supervisor |
+//! | `client` | the kubelet's side: [`ShimClient`], and [`start`] which starts a supervisor |
 //! | `entry` | the supervisor's beginning: namespaces, session, cgroup, socket |
 //! | `server` | its loop |
 //! | `conn` | one connection: framing and bounded buffers |

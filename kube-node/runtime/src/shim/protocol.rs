@@ -1,4 +1,4 @@
-//! What the agent and a supervisor say to each other.
+//! What the kubelet and a supervisor say to each other.
 //!
 //! Every message is a frame: one byte of [`Kind`], a big-endian `u32` length, the payload. A connection starts with one
 //! `Control` frame holding a JSON [`Request`]; the supervisor answers with one `Control` frame holding a JSON [`Reply`]. After a
@@ -55,7 +55,7 @@ impl Kind {
     }
 }
 
-/// One frame of a stream connection, as the agent sees and sends it.
+/// One frame of a stream connection, as the kubelet sees and sends it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Frame {
@@ -182,7 +182,7 @@ impl ShimConfig {
     }
 }
 
-/// What the agent asks.
+/// What the kubelet asks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Request {

@@ -1,4 +1,4 @@
-//! The cgroup of a pod, which runtimes leave to the agent to limit and to remove.
+//! The cgroup of a pod, which runtimes leave to the kubelet to limit and to remove.
 
 use cri_client::v1;
 

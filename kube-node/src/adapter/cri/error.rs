@@ -1,4 +1,4 @@
-//! What the runtime's errors mean to the agent.
+//! What the runtime's errors mean to the kubelet.
 
 use std::error::Error as _;
 

@@ -33,7 +33,7 @@ const LOOKS: [u64; 5] = [100, 200, 400, 800, 1600];
 
 /// A [`ShutdownSource`] that takes an inhibitor lock of logind, which delays the machine's end while pods end.
 ///
-/// logind waits for 5 s unless its settings say more. Where that is less than needed, its settings get a file of this agent's, with upstream's name,
+/// logind waits for 5 s unless its settings say more. Where that is less than needed, its settings get a file of this kubelet's, with upstream's name,
 /// and it is told to read them again.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -71,7 +71,7 @@ impl ShutdownSource for Logind {
 }
 
 impl Logind {
-    /// Removes the file that an agent has put among logind's settings; another kubelet's stays.
+    /// Removes the file that a kubelet has put among logind's settings; another kubelet's stays.
     ///
     /// # Errors
     /// When it cannot be removed.

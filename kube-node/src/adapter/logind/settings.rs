@@ -1,4 +1,4 @@
-//! The agent's file among logind's settings.
+//! The kubelet's file among logind's settings.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The audit: what this agent has left of pods that do not exist any more is removed, and nothing of anybody else.
+//! The audit: what this kubelet has left of pods that do not exist any more is removed, and nothing of anybody else.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Dispatcher {
-    /// Gives everything of this agent's that no pod owns to workers that clean up.
+    /// Gives everything of this kubelet's that no pod owns to workers that clean up.
     pub(in crate::agent) async fn audit(&mut self) -> Result<()> {
         let began = Instant::now();
         let mut survey = self.context.ledger.survey().await?;
@@ -38,7 +38,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// This agent's pods of which the runtime has something, by uid.
+    /// This kubelet's pods of which the runtime has something, by uid.
     async fn in_runtime(&self, survey: &Survey) -> Result<BTreeMap<String, PodRef>> {
         let (runtime, config) = (&self.context.runtime, &self.context.config);
         let is_shared = config.files == Files::Write && runtime.isolation("").await?.shared;
@@ -60,7 +60,7 @@ impl Dispatcher {
         Ok(found)
     }
 
-    /// Notes what is known to be this agent's and has no note, and at the first audit what an earlier version has left.
+    /// Notes what is known to be this kubelet's and has no note, and at the first audit what an earlier version has left.
     async fn take_over(&mut self, survey: &mut Survey, in_runtime: &BTreeMap<String, PodRef>) {
         let was_here =
             in_runtime.keys().any(|uid| survey.unclaimed.contains(uid) && survey.pods.contains(uid));
@@ -103,7 +103,7 @@ impl Dispatcher {
     }
 }
 
-/// Whether this agent, whose directory is `root`, has made a sandbox of a runtime that others use too.
+/// Whether this kubelet, whose directory is `root`, has made a sandbox of a runtime that others use too.
 fn is_own(sandbox: &SandboxStatus, root: &str, survey: &Survey) -> bool {
     let uid = &sandbox.pod.uid;
     if let Some(theirs) = sandbox.annotations.get(names::AGENT_ROOT) {

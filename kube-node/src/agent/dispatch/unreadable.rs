@@ -8,7 +8,7 @@ use crate::pod::mirror::is_mirror;
 
 impl Dispatcher {
     /// A pod is there and cannot be read. One that runs here goes on as it was specified before, and ends when it is deleted. One that nobody here
-    /// has been able to read does not begin; what may run of it from the time of an earlier agent is left alone until it is deleted.
+    /// has been able to read does not begin; what may run of it from the time of an earlier kubelet is left alone until it is deleted.
     pub(in crate::agent) fn unreadable(&mut self, object: &Unreadable) {
         let status: PodStatus = object.part("status");
         let mut pod = Pod { metadata: object.metadata.clone(), spec: None, status: Some(status) };

@@ -34,7 +34,7 @@ pub(super) struct Schedule {
     told: Vec<String>,
     current: usize,
     until: Timestamp,
-    /// The end of the last words.
+    /// The end of the termination message.
     end: Option<Timestamp>,
 }
 

@@ -1,4 +1,4 @@
-//! A source that the program around the agent works.
+//! A source that the program around the kubelet works.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
     seam::{ShutdownHold, ShutdownNews, ShutdownSource},
 };
 
-/// What an agent may be behind.
+/// What a kubelet may be behind.
 const BACKLOG: usize = 8;
 
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ struct State {
 pub struct ShutdownSwitch(Arc<Mutex<State>>);
 
 impl ShutdownSwitch {
-    /// Tells that the machine is about to go, and returns when it may: once the agents that follow have ended their pods.
+    /// Tells that the machine is about to go, and returns when it may: once the kubelets that follow have ended their pods.
     pub async fn begin(&self) {
         let (guard, mut held) = mpsc::channel::<Infallible>(1);
         self.tell(true, || ShutdownNews::Begins(ShutdownHold::new(guard.clone()))).await;

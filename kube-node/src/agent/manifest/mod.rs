@@ -1,4 +1,4 @@
-//! Static pods: pods that run without anybody else, from files of the node and from the program around the agent.
+//! Static pods: pods that run without anybody else, from files of the node and from the program around the kubelet.
 //!
 //! Files are followed as people save them. One that cannot be read leaves what it said before as it was, and says nothing about other
 //! files; the node's events tell what is wrong with it.
@@ -46,7 +46,7 @@ pub(super) struct Manifests {
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
     pub(super) events: Recorder,
-    /// Those of the program around the agent.
+    /// Those of the program around the kubelet.
     pub(super) given: Vec<Arc<Pod>>,
     pub(super) known: Known,
 }

@@ -19,7 +19,7 @@ pub(super) fn read(text: &str, path: &str, node: &str) -> Result<Vec<Pod>, Strin
     pods.collect()
 }
 
-/// A static pod that the program around the agent describes.
+/// A static pod that the program around the kubelet describes.
 pub(in crate::agent) fn given(pod: Pod, node: &str) -> Result<Pod> {
     finish(pod, mirror::PROCESS, "", node).map_err(Error::Invalid)
 }

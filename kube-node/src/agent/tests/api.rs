@@ -1,4 +1,4 @@
-//! As much of an API server as an agent needs: objects by path, patches, watches, graceful deletion of pods.
+//! As much of an API server as a kubelet needs: objects by path, patches, watches, graceful deletion of pods.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 

@@ -8,7 +8,7 @@ use crate::{ShutdownGrace, ShutdownSwitch};
 const CRITICAL: i32 = 2_000_000_000;
 
 impl Cluster {
-    /// Starts an agent that gives pods 30 s, of which the last 10 are for critical ones; the switch ends its machine.
+    /// Starts a kubelet that gives pods 30 s, of which the last 10 are for critical ones; the switch ends its machine.
     async fn start_mortal(&self, pods: Vec<Pod>) -> ShutdownSwitch {
         let (switch, seconds) = (ShutdownSwitch::default(), Duration::from_secs);
         let config = Config {

@@ -1,4 +1,4 @@
-//! The whole agent against a small API and the fake runtime, with paused time.
+//! The whole kubelet against a small API and the fake runtime, with paused time.
 
 pub(crate) mod api;
 mod claims;
@@ -45,7 +45,7 @@ impl Cluster {
         Self { api: FakeApi::new(clock), runtime, clock, shutdown: CancellationToken::new() }
     }
 
-    /// Starts an agent; the token ends it.
+    /// Starts a kubelet; the token ends it.
     fn start(&self) -> (CancellationToken, tokio::task::JoinHandle<()>) {
         self.start_with(Config { files: Files::Skip, ..Config::default() }, Vec::new())
     }

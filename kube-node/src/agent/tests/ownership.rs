@@ -1,4 +1,4 @@
-//! Directories that the agent shares with another kubelet, or has from an earlier version.
+//! Directories that the kubelet shares with another kubelet, or has from an earlier version.
 
 use std::{fs, os::unix::net::UnixListener, path::Path};
 
@@ -22,7 +22,7 @@ fn leave(folder: &Path, uid: &str) {
     }
 }
 
-/// The names of the pods' directories, of their logs and of the agent's notes.
+/// The names of the pods' directories, of their logs and of the kubelet's notes.
 fn left(folder: &Path) -> [Vec<String>; 3] {
     ["root/pods", "logs", "root/owners/fake/n1"].map(|place| {
         let entries = fs::read_dir(folder.join(place)).into_iter().flatten().flatten();

@@ -1,4 +1,4 @@
-//! Containers that the agent restarts by itself, and what is told meanwhile.
+//! Containers that the kubelet restarts by itself, and what is told meanwhile.
 
 use super::*;
 

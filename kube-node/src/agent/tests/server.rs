@@ -1,4 +1,4 @@
-//! The agent's HTTP interface, which knows the agent's pods.
+//! The kubelet's HTTP interface, which knows the kubelet's pods.
 
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;

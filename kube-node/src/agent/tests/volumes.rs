@@ -1,4 +1,4 @@
-//! Volumes of drivers over the life of pods and agents.
+//! Volumes of drivers over the life of pods and kubelets.
 
 use kube_node_seam::testing::FakeStorage;
 

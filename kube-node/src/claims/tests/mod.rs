@@ -31,7 +31,7 @@ struct State {
 pub(crate) struct FakeDriver(Arc<Mutex<State>>);
 
 impl FakeDriver {
-    /// Listens below an agent's folder for as long as the handle lives.
+    /// Listens below a kubelet's folder for as long as the handle lives.
     pub(crate) fn start(&self, root: &Path) -> AbortOnDropHandle<()> {
         let listen = |folder: &str, socket: &str| {
             let folder = root.join(folder);

@@ -1,4 +1,4 @@
-//! Files whose content comes from objects, and what containers of an earlier agent may have made of them.
+//! Files whose content comes from objects, and what containers of an earlier kubelet may have made of them.
 
 use std::{
     fs,

@@ -43,7 +43,7 @@ impl Node {
         Self { folder: tempfile::tempdir().unwrap(), api: FakeApi::new(clock), clock }
     }
 
-    /// What an agent that has just started would use.
+    /// What a kubelet that has just started would use.
     fn volumes(&self, plugins: Vec<Arc<dyn StoragePlugin>>) -> VolumeManager {
         let config = Config { root_dir: self.root(), ..Config::default() };
         let client = self.api.client();

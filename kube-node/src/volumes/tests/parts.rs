@@ -148,7 +148,7 @@ fn security_33_a_part_never_leads_out_while_somebody_swaps_links() {
     assert_eq!(fs::read_dir(&host).unwrap().count(), 1, "nothing is made outside");
 }
 
-/// The runtime looks for a mount's source by its path, and later than the agent.
+/// The runtime looks for a mount's source by its path, and later than the kubelet.
 #[tokio::test]
 async fn security_33_a_part_stays_what_it_was_when_its_path_becomes_a_link() {
     if !rustix::process::geteuid().is_root() {

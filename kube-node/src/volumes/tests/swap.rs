@@ -1,4 +1,4 @@
-//! Somebody who swaps things in a volume while the agent works there.
+//! Somebody who swaps things in a volume while the kubelet works there.
 
 use std::{
     path::PathBuf,

@@ -10,7 +10,7 @@ use crate::{
     volumes::{PodDirs, blocking},
 };
 
-/// Longest last words of a container, and of all containers of a pod, in bytes; upstream's.
+/// Longest termination message of a container, and of all containers of a pod, in bytes; upstream's.
 const MESSAGE_LIMIT: usize = 4 << 10;
 const ALL_MESSAGES: usize = 12 << 10;
 
@@ -94,7 +94,7 @@ impl Worker {
     }
 }
 
-/// How long the last words of one of so many containers may be, in bytes: a pod with many has not more to say, since its status has to be stored.
+/// How long the termination message of one of so many containers may be, in bytes: a pod with many has not more to say, since its status has to be stored.
 fn message_limit(containers: usize) -> usize {
     MESSAGE_LIMIT.min(ALL_MESSAGES / containers.max(1))
 }

@@ -39,7 +39,7 @@ impl Worker {
         }
     }
 
-    /// Takes the answer to a report. What the pod may use is only in what the agent tells, and so is another specification.
+    /// Takes the answer to a report. What the pod may use is only in what the kubelet tells, and so is another specification.
     pub(super) fn accept_answer(&mut self, answer: Pod) {
         match answer.metadata.generation == self.pod.metadata.generation {
             true => self.accept(Arc::new(Pod { spec: self.pod.spec.clone(), ..answer })),

@@ -317,7 +317,7 @@ async fn root_pods_do_not_get_into_the_tunnel_by_themselves() {
     }
 }
 
-/// The object of a node, as its agent and the controllers write it.
+/// The object of a node, as its kubelet and the controllers write it.
 async fn register(nodes: &kube::Api<Node>, name: &str, address: &str, range: &str) {
     let node = json!({"metadata": {"name": name}, "spec": {"podCIDR": range, "podCIDRs": [range]}});
     nodes.create(&PostParams::default(), &serde_json::from_value(node).unwrap()).await.unwrap();

@@ -91,7 +91,7 @@ impl Node {
         Self { leftovers, dir, host, runtime, network }
     }
 
-    /// The same node after the agent was gone for a while, in which `meanwhile` happens: a new runtime over the same data.
+    /// The same node after the kubelet was gone for a while, in which `meanwhile` happens: a new runtime over the same data.
     pub(crate) async fn restart_after(self, meanwhile: impl FnOnce()) -> Self {
         let Self { leftovers, dir, host, runtime, network } = self;
         drop((runtime, network));

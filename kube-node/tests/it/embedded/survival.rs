@@ -1,4 +1,4 @@
-//! What happens when the agent or a supervisor is killed.
+//! What happens when the kubelet or a supervisor is killed.
 
 use std::time::Duration;
 

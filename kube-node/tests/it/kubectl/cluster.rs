@@ -29,7 +29,7 @@ pub(super) struct Cluster {
     _stop: DropGuard,
 }
 
-/// The way to the agent, once there is one.
+/// The way to the kubelet, once there is one.
 #[derive(Clone, Default)]
 struct ToAgent(Arc<OnceCell<KubeletServer>>);
 

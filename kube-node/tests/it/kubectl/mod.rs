@@ -1,4 +1,4 @@
-//! The stock kubectl, and kube-rs for ports, against an API server on loopback, which reaches an agent with simulated containers in this process.
+//! The stock kubectl, and kube-rs for ports, against an API server on loopback, which reaches a kubelet with simulated containers in this process.
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a failed test")]
 

@@ -78,7 +78,7 @@ async fn a_session_that_cannot_begin_is_refused_before_the_upgrade() {
     assert_eq!(refused("/attach/default/web/app", v5).await, not_running);
 }
 
-/// Who passed the request on may take the connection for a session already: a second request on it must not be one more to the agent.
+/// Who passed the request on may take the connection for a session already: a second request on it must not be one more to the kubelet.
 #[tokio::test]
 async fn security_03_an_upgrade_that_is_refused_leaves_no_connection_behind() {
     let node = Node::start(Script::default()).await;

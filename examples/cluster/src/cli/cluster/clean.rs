@@ -40,7 +40,7 @@ pub(super) async fn clean(flags: &Flags) -> Result<(), Failure> {
     Ok(Nftables::new(kube_netproxy::Config::default())?.cleanup().await?)
 }
 
-/// The pods that this cluster's agent has folders of.
+/// The pods that this cluster's kubelet has folders of.
 fn known_pods(dir: &Path) -> Result<BTreeSet<String>, Failure> {
     match std::fs::read_dir(dir) {
         Ok(entries) => Ok(entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect()),

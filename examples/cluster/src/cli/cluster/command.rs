@@ -32,7 +32,7 @@ pub struct Command {
 #[derive(Subcommand, Debug)]
 enum Machines {
     /// Make this machine a node of a cluster that runs on another one. The first machine tells what to type: `cluster token create
-    /// --print-join-command`. Ctrl-C stops the node's agent and leaves the containers running; `cluster join` goes on.
+    /// --print-join-command`. Ctrl-C stops the kubelet and leaves the containers running; `cluster join` goes on.
     Join(Box<JoinFlags>),
     /// Take this machine out of the cluster that it has joined: its pods go to others, its Node is deleted, and what was changed on the machine
     /// is taken back.
@@ -60,7 +60,7 @@ pub(super) struct JoinFlags {
     /// The token, ID.SECRET.
     #[arg(long, value_name = "TOKEN")]
     pub(super) token: Option<BootstrapToken>,
-    /// The hash of the cluster's authority, by which this machine knows the right cluster.
+    /// The hash of the cluster's CA, by which this machine knows the right cluster.
     #[arg(long, value_name = "sha256:HASH")]
     pub(super) ca_hash: Option<KeyHash>,
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler here too, as static pods.
@@ -84,7 +84,7 @@ pub(super) struct JoinFlags {
     /// The cgroup driver of a CRI runtime that can't be asked for it: cgroupfs or systemd [default: cgroupfs].
     #[arg(long, value_name = "DRIVER")]
     pub(super) cgroup_driver: Option<CgroupDriver>,
-    /// TCP port of the node agent (logs, exec), on all addresses [default: 10250].
+    /// TCP port of the kubelet (logs, exec), on all addresses [default: 10250].
     #[arg(long, value_name = "PORT")]
     pub(super) kubelet_port: Option<u16>,
     #[command(flatten)]

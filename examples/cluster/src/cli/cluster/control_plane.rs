@@ -116,7 +116,7 @@ async fn builder(
     Ok((proxies, builder))
 }
 
-/// Gives the parts of a cluster their rights, which Kubernetes has no roles for.
+/// Gives the parts of a cluster their permissions, which Kubernetes has no roles for.
 pub(super) async fn grant(flags: &Flags, control_plane: &ControlPlane) -> Result<(), Failure> {
     if flags.authorization_mode.contains(&AuthorizationMode::Rbac) {
         let admin = control_plane.admin();
@@ -196,7 +196,7 @@ pub(super) async fn make_class(admin: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Adds what a cluster without a cloud needs once: addresses as load balancers, and certificates for the agents of machines that join.
+/// Adds what a cluster without a cloud needs once: addresses as load balancers, and certificates for the kubelets of machines that join.
 pub(super) fn with_addresses(range: IpNet, manager: ControllerManager) -> ControllerManager {
     let manager = manager.with_account("service-controller", move |informers| {
         ServiceController::new(informers, Arc::new(LocalBalancers::new(informers.get(), range)))

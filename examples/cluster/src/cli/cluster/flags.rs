@@ -35,7 +35,7 @@ pub struct Flags {
     /// TCP port of the API server, on all addresses.
     #[arg(long, default_value_t = 6443, value_name = "PORT")]
     pub secure_port: u16,
-    /// TCP port of the node agent (logs, exec), on all addresses.
+    /// TCP port of the kubelet (logs, exec), on all addresses.
     #[arg(long, default_value_t = 10250, value_name = "PORT")]
     pub kubelet_port: u16,
     /// TCP port on which Ingresses answer over HTTP, on all addresses; 0 leaves it out.
@@ -44,7 +44,7 @@ pub struct Flags {
     /// TCP port on which Ingresses answer over HTTPS, on all addresses; 0 leaves it out.
     #[arg(long, default_value_t = 443, value_name = "PORT")]
     pub ingress_https_port: u16,
-    /// Bring the definitions of the Gateway API, if the cluster has none, and a GatewayClass `cluster`; Gateways answer where Ingresses do.
+    /// Install the Gateway API CRDs, if the cluster has none, and a GatewayClass `cluster`; Gateways answer where Ingresses do.
     #[arg(long)]
     pub gateway_api: bool,
     /// Do not deploy the demo at the first start.
@@ -88,7 +88,7 @@ pub struct Flags {
     /// Settings of every node.
     #[command(flatten)]
     pub kubelet: KubeletFlags,
-    /// Who decides what somebody may do, one after another: Node, RBAC, AlwaysAllow, AlwaysDeny.
+    /// Authorizers, in order: Node, RBAC, AlwaysAllow, AlwaysDeny.
     #[arg(long, default_value = "Node,RBAC", value_delimiter = ',', value_name = "MODES")]
     pub authorization_mode: Vec<AuthorizationMode>,
     /// Which objects are encrypted in the store.

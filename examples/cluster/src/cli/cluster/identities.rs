@@ -21,7 +21,7 @@ pub(super) fn open(flags: &Flags) -> Result<Pki, Failure> {
     Ok(Pki::open(flags.data_dir.join("pki"), jiff::Timestamp::now())?)
 }
 
-/// What signs the certificates that are asked for through the API; nothing without the authority's key.
+/// What signs the certificates that are asked for through the API; nothing without the CA's key.
 pub(super) fn signer(pki: &Pki) -> Result<Option<Authority>, Failure> {
     match std::fs::read_to_string(pki.dir().join("ca.key")) {
         Ok(key) => Ok(Some(Authority::new(pki.ca_pem(), &key)?)),
@@ -46,7 +46,7 @@ pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> 
     Ok(pki.server("apiserver", "kube-apiserver", &names, &ips)?)
 }
 
-/// What the API server shows to node agents.
+/// What the API server shows to kubelets.
 pub(super) fn kubelet_client(pki: &Pki) -> Result<Identity, Failure> {
     let subject = Subject::new("kube-apiserver-kubelet-client").organization("system:masters");
     Ok(pki.client("apiserver-kubelet-client", &subject)?)
@@ -55,14 +55,14 @@ pub(super) fn kubelet_client(pki: &Pki) -> Result<Identity, Failure> {
 /// The common name of the API server as a client of aggregated ones.
 pub(super) const FRONT_PROXY: &str = "front-proxy-client";
 
-/// The authority of front proxies, which makes nobody a user, and what the API server shows to aggregated ones.
+/// The CA of front proxies, which makes nobody a user, and what the API server shows to aggregated ones.
 pub(super) fn front_proxy(pki: &Pki) -> Result<(FrontProxies, Identity), Failure> {
     let front = Pki::open(pki.dir().join("front-proxy"), jiff::Timestamp::now())?;
     let proxies = FrontProxies::new(front.ca_pem(), pki.ca_pem())?;
     Ok((proxies, front.client(FRONT_PROXY, &Subject::new(FRONT_PROXY))?))
 }
 
-/// What the node's agent serves with.
+/// What the kubelet serves with.
 pub(super) fn kubelet_serving(pki: &Pki, node: &str, ip: IpAddr) -> Result<Identity, Failure> {
     Ok(pki.server("kubelet", &format!("system:node:{node}"), &[node], &[ip])?)
 }

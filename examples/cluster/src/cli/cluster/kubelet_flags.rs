@@ -75,7 +75,7 @@ impl KubeletFlags {
         FIELDS.into_iter().filter_map(|name| Some((name.to_owned(), document.get(name)?.clone()))).collect()
     }
 
-    /// Tells an agent.
+    /// Tells a kubelet.
     pub(super) fn apply(&self, config: &mut kube_node::Config) -> Result<(), Failure> {
         let mut document = Value::Object(self.fields());
         (document["apiVersion"], document["kind"]) =

@@ -58,7 +58,7 @@ pub(super) async fn start(
     Ok(())
 }
 
-/// What the agent of the cluster's first machine is told.
+/// What the kubelet of the cluster's first machine is told.
 pub(super) fn first_config(
     flags: &Flags,
     node: &str,
@@ -86,7 +86,7 @@ pub(super) struct Clients {
     pub(super) policies: Client,
 }
 
-/// What there is around the agent of every node, the first one's and those of machines that have joined: Services, network policies, the ways to
+/// What there is around the kubelet of every node, the first one's and those of machines that have joined: Services, network policies, the ways to
 /// the pods of other nodes, containers. With the latter come the addresses of the other machines.
 pub(super) async fn around(
     flags: &Flags,

@@ -43,7 +43,7 @@ fn decoded(identity: &Identity) -> Result<(Vec<CertificateDer<'static>>, Private
     Ok((chain, PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())?))
 }
 
-/// The authorities in a PEM text.
+/// The CAs in a PEM text.
 fn roots(ca_pem: &str) -> Result<RootCertStore, Failure> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
@@ -52,12 +52,12 @@ fn roots(ca_pem: &str) -> Result<RootCertStore, Failure> {
     Ok(roots)
 }
 
-/// Where a cluster keeps the certificates of its store, which have an authority of their own: who may read the store reads every Secret.
+/// Where a cluster keeps the certificates of its store, which have a CA of their own: who may read the store reads every Secret.
 pub fn pki_dir(pki: &Path) -> PathBuf {
     pki.join("etcd")
 }
 
-/// Certificate and key of this machine's member, under `kubeadm`'s names (`ca.crt`, `server.crt`, `server.key`), with their authority.
+/// Certificate and key of this machine's member, under `kubeadm`'s names (`ca.crt`, `server.crt`, `server.key`), with their CA.
 ///
 /// # Errors
 /// If they can't be made or kept.

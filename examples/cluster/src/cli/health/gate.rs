@@ -31,7 +31,7 @@ impl Gate {
         Self { who: Api::all(who), whether: Api::all(whether), authority: None }
     }
 
-    /// Also knows clients by their certificates, if this authority (PEM) has signed them.
+    /// Also knows clients by their certificates, if this CA (PEM) has signed them.
     #[must_use]
     pub fn trusting(self, authority: impl Into<String>) -> Self {
         Self { authority: Some(authority.into()), ..self }

@@ -31,7 +31,7 @@ pub(super) struct Flags {
     /// Features to turn on or off, as `Name=true`.
     #[arg(long, value_delimiter = ',', value_name = "NAME=BOOL")]
     feature_gates: Vec<String>,
-    /// How much to log: 2 and more for what happens, 4 and more for everything [default: warnings, or what RUST_LOG says].
+    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
     #[command(flatten)]
@@ -42,7 +42,7 @@ pub(super) struct Flags {
 
 #[derive(Args)]
 struct ElectionFlags {
-    /// Work only while holding a lease [default: true].
+    /// Enable leader election [default: true].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     leader_elect: Option<bool>,
     /// How long others wait after the last renewal they saw [default: 15s].

@@ -32,7 +32,7 @@ impl fmt::Debug for Mesh {
 
 impl Mesh {
     /// One that does nothing until it is run. The client has to list and watch all Nodes, which a service proxy may
-    /// (`system:node-proxier`) and a node agent may not.
+    /// (`system:node-proxier`) and a kubelet may not.
     ///
     /// # Errors
     /// [`Error::Invalid`](kube_node_seam::Error::Invalid) for the configuration.

@@ -30,7 +30,7 @@ pub(in crate::shim) struct Target<'a> {
 /// Runs a further process in a container.
 ///
 /// The helper does everything but execute the program. So the process is born into the container's process namespace with the
-/// container's root and rights, and never shows anything more to those who are in there already.
+/// container's root and privileges, and never shows anything more to those who are in there already.
 pub(in crate::shim) fn exec(
     hierarchies: &Hierarchies,
     target: Target<'_>,

@@ -1,4 +1,4 @@
-//! What the agent asks for.
+//! What the kubelet asks for.
 
 use std::os::fd::AsFd;
 

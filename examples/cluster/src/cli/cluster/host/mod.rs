@@ -31,7 +31,7 @@ pub(super) async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progr
     Ok(())
 }
 
-/// What the agent of this machine's node is told beside its name and address.
+/// What the kubelet of this machine's node is told beside its name and address.
 pub(super) fn configure(config: &mut kube_node::Config, flags: &Flags) -> Result<(), Failure> {
     flags.kubelet.apply(config)?;
     (config.kubelet_port, config.webhook_auth) = (flags.kubelet_port, true);
@@ -42,7 +42,7 @@ pub(super) fn configure(config: &mut kube_node::Config, flags: &Flags) -> Result
     Ok(())
 }
 
-/// Has the machine wait for the agent's pods when it shuts down.
+/// Has the machine wait for the kubelet's pods when it shuts down.
 pub(super) fn with_graceful_shutdown(agent: Agent, flags: &Flags) -> Agent {
     match runs_pods(flags) && systemd::is_running() {
         true => agent.with_shutdown_source(Arc::new(Logind::default())),

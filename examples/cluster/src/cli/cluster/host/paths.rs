@@ -46,7 +46,7 @@ fn bind(source: &Path, target: &Path, mode: u32) -> io::Result<()> {
     Ok(rustix::mount::mount_bind(source, target)?)
 }
 
-/// Lets the agent use the names by which DaemonSets know its logs.
+/// Lets the kubelet use the names by which DaemonSets know its logs.
 pub(super) fn configure(config: &mut kube_node::Config) {
     if is_same(&config.log_dir, Path::new(POD_LOGS)) {
         (config.log_dir, config.container_log_links) = (POD_LOGS.into(), Some(CONTAINER_LOGS.into()));

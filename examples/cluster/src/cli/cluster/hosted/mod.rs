@@ -27,7 +27,7 @@ pub(super) fn host(inner: Arc<dyn Runtime>, flags: &Flags) -> Arc<dyn Runtime> {
     Arc::new(Hosting::new(inner, Timestamp::now(), exec::environment(flags)))
 }
 
-/// Lets the agent of this machine's node show them.
+/// Lets the kubelet of this machine's node show them.
 pub(super) fn show(agent: Agent, flags: &Flags) -> Result<Agent, Failure> {
     let command: Vec<String> =
         std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
@@ -35,7 +35,7 @@ pub(super) fn show(agent: Agent, flags: &Flags) -> Result<Agent, Failure> {
     Ok(agent.with_static_pods(pods::pods(flags, &command, &since)?)?)
 }
 
-/// Removes the logs of earlier processes, whose pods were others: an agent that simulates containers leaves them.
+/// Removes the logs of earlier processes, whose pods were others: a kubelet that simulates containers leaves them.
 fn forget_logs(folder: &Path) {
     let host = machine::host_name();
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {

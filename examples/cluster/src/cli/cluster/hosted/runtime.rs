@@ -20,7 +20,7 @@ use super::exec;
 use super::images::Images;
 use crate::cli::role_logs;
 
-/// What the agent notes on pods that the program around it describes, and takes away from all others.
+/// What the kubelet notes on pods that the program around it describes, and takes away from all others.
 const SOURCE: (&str, &str) = ("kubernetes.io/config.source", "process");
 
 /// See the module.

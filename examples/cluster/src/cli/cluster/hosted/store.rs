@@ -10,7 +10,7 @@ use crate::cli::etcd_member::{self, MAX_REQUEST_BYTES};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, machine};
 
-/// Where it answers, as a member of etcd beside an API server does: to nobody without a certificate of the store's own authority.
+/// Where it answers, as a member of etcd beside an API server does: to nobody without a certificate of the store's own CA.
 pub(super) const URL: &str = "https://127.0.0.1:2379";
 
 /// Serves the store behind etcd's API until `shutdown`. A port that another program has is left to it.

@@ -71,7 +71,7 @@ pub(super) async fn again(joined: Joined, flags: &JoinFlags) -> Result<Joined, F
     Ok(joined)
 }
 
-/// What a server says whose authority is known.
+/// What a server says whose CA is known.
 async fn known(server: &str, ca: &str) -> Result<ClusterInfo, Failure> {
     let config = client::config(Joined::kubeconfig((server, ca), &json!({}))?).await?;
     Ok(ClusterInfo::read(&ask(server, config).await?)?)

@@ -28,7 +28,7 @@ pub(super) struct Joined {
     /// The API servers that the cluster has had since, the latest first.
     #[serde(default)]
     pub(super) others: Vec<String>,
-    /// Its authority, PEM.
+    /// Its CA, PEM.
     pub(super) ca: String,
     pub(super) node_name: String,
     /// None for the address that packets to the outside carry, which may be another one tomorrow.

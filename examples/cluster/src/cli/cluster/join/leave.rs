@@ -51,7 +51,7 @@ async fn as_node(joined: &Joined, dir: &Path) -> Result<Client, Failure> {
     Ok(joined.servers().await?.client(config))
 }
 
-/// Empties the node, ends its agent and deletes it; the folder, which the agent had.
+/// Empties the node, ends its kubelet and deletes it; the folder, which the kubelet had.
 pub(super) async fn vacate(
     flags: &LeaveFlags,
     name: &str,

@@ -1,4 +1,4 @@
-//! The measurements of this process as an API server elsewhere finds them: by an APIService.
+//! The metrics of this process as an API server elsewhere finds them: by an APIService.
 
 use std::net::SocketAddr;
 
@@ -21,7 +21,7 @@ use crate::cli::{Failure, etcd_member};
 const NAME: &str = "metrics-server";
 const API: &str = "v1beta1.metrics.k8s.io";
 
-/// Answers whom the authority of front proxies vouches for, and nobody else; where.
+/// Answers whom the CA of front proxies vouches for, and nobody else; where.
 pub(super) async fn listen(
     flags: &Flags,
     control_plane: &ControlPlane,
@@ -62,7 +62,7 @@ pub(super) async fn publish(admin: &Client, address: SocketAddr, ca_pem: &str) -
     objects::put(&objects::all::<APIService>(admin), api).await
 }
 
-/// Takes that back, for an API server that has the measurements in its own process.
+/// Takes that back, for an API server that has the metrics in its own process.
 pub(in crate::cli::cluster) async fn withdraw(admin: &Client) -> Result<(), Failure> {
     for (api, name) in [
         (objects::all::<APIService>(admin), API),

@@ -1,6 +1,6 @@
 //! The control plane as static pods of this machine's node, each role a container that `kubectl` shows.
 //!
-//! This process is the node: its agent, proxy, policies, DNS and whatever else a machine has. The store below the data folder is the same
+//! This process is the node: its kubelet, proxy, policies, DNS and whatever else a machine has. The store below the data folder is the same
 //! as that of a cluster in one process, so one becomes the other at its next start.
 
 mod duties;
@@ -68,7 +68,7 @@ pub(super) async fn start(
     Ok(control_plane)
 }
 
-/// Writes the manifests that are not there, and waits for the agent, which starts them and is ready when they answer.
+/// Writes the manifests that are not there, and waits for the kubelet, which starts them and is ready when they answer.
 async fn bring_up(
     flags: &Flags,
     plan: &Plan<'_>,

@@ -16,10 +16,10 @@ pub(crate) struct AdmissionFlags {
     /// Whether pods may have privileged containers.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     allow_privileged: bool,
-    /// Seconds that a pod stays on a node that is not ready, unless it says otherwise.
+    /// Default tolerationSeconds of pods for a node that is not ready.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     default_not_ready_toleration_seconds: i64,
-    /// The same for a node that cannot be reached.
+    /// Default tolerationSeconds of pods for an unreachable node.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     default_unreachable_toleration_seconds: i64,
     /// Admission plugins beside upstream's defaults and NodeRestriction: AlwaysPullImages, DenyServiceExternalIPs, ExtendedResourceToleration,

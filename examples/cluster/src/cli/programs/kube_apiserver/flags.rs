@@ -52,7 +52,7 @@ pub(crate) struct Flags {
     pub(crate) simulation: super::simulation::Simulation,
     #[command(flatten)]
     tls: TlsFlags,
-    /// The authority of client certificates, PEM.
+    /// The CA of client certificates, PEM.
     #[arg(long, value_name = "FILE")]
     client_ca_file: PathBuf,
     /// The key that signs service account tokens, PEM [default: one made for this run].
@@ -86,7 +86,7 @@ pub(crate) struct Flags {
     /// How many requests that change something are answered at a time; 0 for any number.
     #[arg(long, default_value_t = 200, value_name = "NUMBER")]
     max_mutating_requests_inflight: usize,
-    /// Whether flow schemas and priority levels divide the sum of both numbers, instead of two limits.
+    /// Whether API Priority and Fairness divides the sum of both in-flight limits, instead of applying each.
     #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) enable_priority_and_fairness: bool,
     /// How long a request may take, unless it is a watch or a stream. A server that ends waits as long for those under way.
@@ -103,16 +103,16 @@ pub(crate) struct Flags {
     pub(crate) shutdown_delay_duration: SignedDuration,
     #[command(flatten)]
     pub(crate) audit: AuditFlags,
-    /// The certificate shown to node agents, PEM.
+    /// The certificate shown to kubelets, PEM.
     #[arg(long, requires = "kubelet_client_key", value_name = "FILE")]
     kubelet_client_certificate: Option<PathBuf>,
     /// Its private key.
     #[arg(long, value_name = "FILE")]
     kubelet_client_key: Option<PathBuf>,
-    /// The authority of node agents [default: --client-ca-file].
+    /// The CA of kubelets [default: --client-ca-file].
     #[arg(long, value_name = "FILE")]
     kubelet_certificate_authority: Option<PathBuf>,
-    /// Types of addresses at which agents of nodes are reached; the first that a node has counts.
+    /// Types of addresses at which kubelets are reached; the first that a node has counts.
     #[arg(
         long,
         default_value = "InternalIP,Hostname,ExternalIP",
@@ -126,10 +126,10 @@ pub(crate) struct Flags {
     /// Its private key.
     #[arg(long, value_name = "FILE")]
     proxy_client_key_file: Option<PathBuf>,
-    /// The authority of front proxies, who say in headers for whom a request is; not that of clients.
+    /// The CA of front proxies, who say in headers for whom a request is; not that of clients.
     #[arg(long, value_name = "FILE")]
     requestheader_client_ca_file: Option<PathBuf>,
-    /// Common names of front proxies; without any, all that their authority signed.
+    /// Common names of front proxies; without any, all that their CA signed.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     requestheader_allowed_names: Vec<String>,
     /// Headers with the user's name.
@@ -146,7 +146,7 @@ pub(crate) struct Flags {
     requestheader_extra_headers_prefix: Vec<String>,
     #[command(flatten)]
     pub(crate) encryption: EncryptionFlags,
-    /// How much to log: 2 and more for what happens, 4 and more for everything [default: warnings, or what RUST_LOG says].
+    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
 }

@@ -9,7 +9,7 @@ use super::settings::duration;
 
 #[derive(clap::Args)]
 pub(crate) struct Election {
-    /// Work only while holding a lease.
+    /// Enable leader election.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     leader_elect: bool,
     /// The name of the lease.

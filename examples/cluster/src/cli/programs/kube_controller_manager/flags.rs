@@ -29,19 +29,19 @@ pub(crate) struct Flags {
     #[command(flatten)]
     pub(crate) election: Election,
     /// Let each controller act as a service account of its own, which may do what its role says. Otherwise all act as the kubeconfig's user,
-    /// who then needs the rights of all of them.
+    /// who then needs the permissions of all of them.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     use_service_account_credentials: bool,
     #[command(flatten)]
     settings: Settings,
-    /// The authority that pods find in the config map kube-root-ca.crt.
+    /// The CA that pods find in the config map kube-root-ca.crt.
     #[arg(long, value_name = "FILE")]
     root_ca_file: Option<PathBuf>,
     #[command(flatten)]
     signers: Signers,
     #[command(flatten)]
     pub(crate) serving: ServingFlags,
-    /// How much to log: 2 and more for what happens, 4 and more for everything [default: warnings, or what RUST_LOG says].
+    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
 }

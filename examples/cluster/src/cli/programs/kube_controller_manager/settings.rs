@@ -21,13 +21,13 @@ pub(crate) struct Settings {
     /// Prefix length of a node's part, where there is one range.
     #[arg(long, conflicts_with_all = ["node_cidr_mask_size_ipv4", "node_cidr_mask_size_ipv6"], value_name = "BITS")]
     node_cidr_mask_size: Option<u8>,
-    /// The same for IPv4.
+    /// Prefix length of a node's IPv4 pod CIDR.
     #[arg(long, default_value_t = 24, value_name = "BITS")]
     node_cidr_mask_size_ipv4: u8,
-    /// The same for IPv6.
+    /// Prefix length of a node's IPv6 pod CIDR.
     #[arg(long, default_value_t = 64, value_name = "BITS")]
     node_cidr_mask_size_ipv6: u8,
-    /// Give nodes their parts.
+    /// Allocate pod CIDRs to nodes.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     allocate_node_cidrs: bool,
     /// Address ranges of services, of which no node gets a part.
@@ -42,25 +42,25 @@ pub(crate) struct Settings {
     /// How many ended pods are kept; 0 keeps all.
     #[arg(long, default_value_t = Config::default().terminated_pod_threshold, value_name = "N")]
     terminated_pod_gc_threshold: usize,
-    /// How long a node may be silent.
+    /// How long a node may go without a heartbeat.
     #[arg(long, default_value = "40s", value_parser = duration, value_name = "DURATION")]
     node_monitor_grace_period: Duration,
-    /// The same for one that has never reported.
+    /// The grace period of a node that has never reported its status.
     #[arg(long, default_value = "1m", value_parser = duration, value_name = "DURATION")]
     node_startup_grace_period: Duration,
-    /// How often nodes are looked at.
+    /// How often node health is checked.
     #[arg(long, default_value = "5s", value_parser = duration, value_name = "DURATION")]
     node_monitor_period: Duration,
-    /// How many failing nodes of a zone begin to drive their pods away in a second.
+    /// Failing nodes per second and zone whose pods are evicted.
     #[arg(long, default_value_t = EvictionRates::default().usual, value_name = "NODES")]
     node_eviction_rate: f64,
-    /// The same while most of a large zone is down.
+    /// The node eviction rate while most of a large zone is down.
     #[arg(long, default_value_t = EvictionRates::default().reduced, value_name = "NODES")]
     secondary_node_eviction_rate: f64,
     /// The share of failing nodes from which on most of a zone is down.
     #[arg(long, default_value_t = EvictionRates::default().unhealthy, value_name = "SHARE")]
     unhealthy_zone_threshold: f64,
-    /// Up to how many nodes a zone drives nothing away while most of it is down.
+    /// Zones of at most this many nodes evict no pods while most of the zone is down.
     #[arg(long, default_value_t = EvictionRates::default().small, value_name = "NODES")]
     large_cluster_size_threshold: usize,
     /// Delete objects whose owners are gone.
@@ -77,7 +77,7 @@ pub(crate) struct Settings {
 
 #[derive(clap::Args)]
 struct Autoscaling {
-    /// How often an autoscaler is looked at.
+    /// How often each HorizontalPodAutoscaler is synced.
     #[arg(long, default_value = "15s", value_parser = duration, value_name = "DURATION")]
     horizontal_pod_autoscaler_sync_period: Duration,
     /// By what share usage may be off before an autoscaler changes anything.

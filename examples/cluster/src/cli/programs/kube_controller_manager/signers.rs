@@ -9,16 +9,16 @@ use kube_ctrl::certificates::Authority;
 use super::settings::duration;
 use crate::cli::Failure;
 
-/// kubeadm names empty files where the authority is elsewhere, and so they are texts.
+/// kubeadm names empty files where the CA is elsewhere, and so they are texts.
 #[derive(clap::Args)]
 pub(crate) struct Signers {
-    /// The authority that signs certificates which are asked for through the API.
+    /// The CA that signs CertificateSigningRequests.
     #[arg(long, value_name = "FILE")]
     cluster_signing_cert_file: Option<String>,
     /// Its private key.
     #[arg(long, value_name = "FILE")]
     cluster_signing_key_file: Option<String>,
-    /// Instead of one for all: the authority of the signer kubernetes.io/kube-apiserver-client.
+    /// Instead of one for all: the CA of the signer kubernetes.io/kube-apiserver-client.
     #[arg(long, value_name = "FILE")]
     cluster_signing_kube_apiserver_client_cert_file: Option<String>,
     /// Its private key.
@@ -42,7 +42,7 @@ pub(crate) struct Signers {
     /// Its private key.
     #[arg(long, value_name = "FILE")]
     cluster_signing_legacy_unknown_key_file: Option<String>,
-    /// The longest that such a certificate is good for.
+    /// The maximum lifetime of a signed certificate.
     #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
     cluster_signing_duration: Duration,
 }
@@ -50,7 +50,7 @@ pub(crate) struct Signers {
 type Files<'f> = [&'f Option<String>; 2];
 
 impl Signers {
-    /// Gives the manager its authorities.
+    /// Gives the manager its CAs.
     pub(crate) fn apply(&self, mut manager: ControllerManager) -> Result<ControllerManager, Failure> {
         let for_all =
             self.authority("", [&self.cluster_signing_cert_file, &self.cluster_signing_key_file])?;

@@ -16,7 +16,7 @@ pub(crate) struct Volumes {
     /// The pod that does so instead for folders of nodes. Its first volume becomes the one to be emptied.
     #[arg(long, value_name = "FILE")]
     pv_recycler_pod_template_filepath_hostpath: Option<PathBuf>,
-    /// The same for NFS shares.
+    /// The recycler pod template for NFS volumes.
     #[arg(long, value_name = "FILE")]
     pv_recycler_pod_template_filepath_nfs: Option<PathBuf>,
     /// Leave volumes that a lost node has mounted attached until it is marked as out of service, instead of for six minutes.

@@ -32,7 +32,7 @@ pub(crate) struct Flags {
     /// This node's name [default: the host name].
     #[arg(long, value_name = "NAME")]
     hostname_override: Option<String>,
-    /// How much to log: 2 and more for what happens, 4 and more for everything [default: warnings, or what RUST_LOG says].
+    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
     #[command(flatten)]

@@ -19,7 +19,7 @@ use crate::cli::{Failure, machine, stock_flags};
 #[derive(Parser)]
 #[command(name = "kubelet", version)]
 pub(crate) struct Flags {
-    /// A KubeletConfiguration, YAML or JSON. Flags count more.
+    /// A KubeletConfiguration, YAML or JSON. Flags take precedence.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The kubeconfig to reach the API server with; made at the first start with --bootstrap-kubeconfig.
@@ -59,7 +59,7 @@ pub(crate) struct Flags {
     /// The kubeconfig of somebody who may see all nodes, for --pod-network, as a service proxy may and a node may not [default: --kubeconfig].
     #[arg(long, requires = "pod_network", value_name = "FILE")]
     pub(crate) pod_network_kubeconfig: Option<PathBuf>,
-    /// How much to log: 2 and more for what happens, 4 and more for everything [default: warnings, or what RUST_LOG says].
+    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
     #[command(flatten)]

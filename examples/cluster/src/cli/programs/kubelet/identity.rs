@@ -1,4 +1,4 @@
-//! As whom the agent speaks to the API server, and as whom it answers.
+//! As whom the kubelet speaks to the API server, and as whom it answers.
 
 use std::path::Path;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! The node agent as a process of its own, against any Kubernetes API server.
+//! The kubelet as a process of its own, against any Kubernetes API server.
 
 mod fields;
 mod flags;

@@ -1,8 +1,8 @@
-//! Authorities that are shown as somebody's own certificate.
+//! CAs that are shown as somebody's own certificate.
 //!
-//! Who makes one certificate, has it sign itself and gives it as the authority too gets one that may sign others, unless told
+//! Who makes one certificate, has it sign itself and gives it as the CA too gets one that may sign others, unless told
 //! otherwise. Go takes that as anybody's own; webpki never does, whoever vouches for it. So such a certificate, if it is one of
-//! the authorities byte by byte, is looked at here. One that may sign others and is not an authority itself stays refused.
+//! the CAs byte by byte, is looked at here. One that may sign others and is not a CA itself stays refused.
 
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
 use rustls::{CertificateError, Error};
@@ -12,7 +12,7 @@ use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::time::ASN1Time;
 
-/// The authorities, and the numbers of those that are revoked.
+/// The CAs, and the numbers of those that are revoked.
 #[derive(Debug, Default)]
 pub(super) struct Rooted {
     authorities: Vec<CertificateDer<'static>>,
@@ -27,7 +27,7 @@ pub(super) enum End {
 }
 
 impl Rooted {
-    /// Knows these authorities, but for those whose numbers the lists have.
+    /// Knows these CAs, but for those whose numbers the lists have.
     pub(super) fn new(
         authorities: Vec<CertificateDer<'static>>,
         revoked: &[CertificateRevocationListDer<'static>],
@@ -41,7 +41,7 @@ impl Rooted {
         Ok(Self { authorities, revoked: numbers })
     }
 
-    /// Whether a certificate is good now; `None` for one that is no authority, of which nothing is known here.
+    /// Whether a certificate is good now; `None` for one that is no CA, of which nothing is known here.
     pub(super) fn check(
         &self,
         certificate: &CertificateDer<'_>,

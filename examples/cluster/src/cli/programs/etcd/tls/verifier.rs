@@ -41,7 +41,7 @@ macro_rules! signatures_as {
     };
 }
 
-/// Lets in clients that an authority vouches for, authorities themselves, and of those only some if so asked.
+/// Lets in clients that a CA vouches for, CAs themselves, and of those only some if so asked.
 #[derive(Debug)]
 pub(super) struct Clients {
     pub(super) vouched: Arc<dyn ClientCertVerifier>,
@@ -49,7 +49,7 @@ pub(super) struct Clients {
     pub(super) allowed: Allowed,
 }
 
-/// Believes servers that an authority vouches for, and authorities themselves.
+/// Believes servers that a CA vouches for, and CAs themselves.
 #[derive(Debug)]
 pub(super) struct Servers {
     pub(super) vouched: Arc<WebPkiServerVerifier>,
