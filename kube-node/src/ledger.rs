@@ -1,6 +1,6 @@
 //! Which pod directories and log directories are this kubelet's to remove.
 //!
-//! The default directories are those of every kubelet, so being there makes nothing the kubelet's. It notes each pod that it runs as an empty file
+//! The default directories are those of every kubelet, so being there makes nothing this kubelet's. It notes each pod that it runs as an empty file
 //! `<root>/owners/<runtime>/<node>/<uid>` and removes only what is noted. The runtime's name is part of the key because a simulated node may have the name
 //! of the machine's real one.
 //!

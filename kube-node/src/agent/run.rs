@@ -136,7 +136,7 @@ impl Agent {
         self.ready.subscribe()
     }
 
-    /// The node's HTTP interface for those who are `allowed`, which knows the kubelet's pods.
+    /// The node's HTTP interface for those who are `allowed`, which knows its pods.
     pub fn server(&self, allowed: Allowed) -> KubeletServer {
         let server = KubeletServer::new(Arc::clone(&self.runtime), self.clock, allowed);
         server.with_agent(self.table.clone(), Arc::clone(&self.config), self.metrics.clone(), &self.client)

@@ -1,4 +1,4 @@
-//! What the kubelet counts about itself, under the kubelet's names: for `/metrics` and `/metrics/probes`.
+//! What the kubelet counts about itself, under upstream's names: for `/metrics` and `/metrics/probes`.
 
 mod histogram;
 mod probes;

@@ -1,4 +1,4 @@
-//! From the fields of a `KubeletConfiguration` to those of the kubelet.
+//! From the fields of a `KubeletConfiguration` to this kubelet's settings.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},

@@ -71,7 +71,7 @@ impl ShutdownSource for Logind {
 }
 
 impl Logind {
-    /// Removes the file that a kubelet has put among logind's settings; another kubelet's stays.
+    /// Removes the file that this kubelet has put among logind's settings; another kubelet's stays.
     ///
     /// # Errors
     /// When it cannot be removed.

@@ -1,4 +1,4 @@
-//! Directories that the kubelet shares with another kubelet, or has from an earlier version.
+//! Directories that this kubelet shares with another kubelet, or has from an earlier version.
 
 use std::{fs, os::unix::net::UnixListener, path::Path};
 

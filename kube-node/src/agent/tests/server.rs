@@ -1,4 +1,4 @@
-//! The kubelet's HTTP interface, which knows the kubelet's pods.
+//! The kubelet's HTTP interface, which knows its pods.
 
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
