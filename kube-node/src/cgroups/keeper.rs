@@ -75,7 +75,7 @@ fn protect(score: Option<i32>) {
     if let Some(Err(error)) = score.map(|score| std::fs::write("/proc/self/oom_score_adj", score.to_string()))
     {
         // That takes CAP_SYS_RESOURCE, which a machine that is a container may lack.
-        tracing::info!(%error, "failed to set the agent's OOM score");
+        tracing::info!(%error, "failed to set the kubelet's OOM score");
     }
 }
 
@@ -112,7 +112,7 @@ impl Keeper<'_> {
         )
     }
 
-    /// Other clusters of this machine have pods in the same class. With theirs counted, all agents write the same weight.
+    /// Other clusters of this machine have pods in the same class. With theirs counted, all kubelets write the same weight.
     async fn weigh(&self, (own, cpu_millis): &(Vec<String>, i64)) -> Result<()> {
         let group = self.context.config.cgroup(BURSTABLE);
         let foreign = self.tree.foreign_shares(&group, own).await?;

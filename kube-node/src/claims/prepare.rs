@@ -40,7 +40,7 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// Those in the agent's folder; without one, nothing is ever prepared. Fails with `Invalid` when nobody can say what was prepared before.
+    /// Those in the kubelet's folder; without one, nothing is ever prepared. Fails with `Invalid` when nobody can say what was prepared before.
     pub(crate) fn open(client: Client, root: Option<&Path>) -> Result<Self> {
         let book = root.map(Book::open).transpose()?;
         let (drivers, turns, failures) = Default::default();
@@ -167,7 +167,7 @@ impl Claims {
             let me = Arc::clone(self);
             tokio::spawn(async move {
                 if let Err(error) = me.release(&uid).await {
-                    tracing::warn!(pod = uid, %error, "cannot take back what a pod had that does not exist any more");
+                    tracing::warn!(pod = uid, %error, "failed to unprepare the ResourceClaims of a deleted pod");
                 }
             });
         }

@@ -14,7 +14,7 @@ use crate::{Error, Result, rpc, volumes::blocking};
 /// Between two attempts to listen.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// Answers on the socket in the agent's folder `root`. Does not return.
+/// Answers on the socket in the kubelet's folder `root`. Does not return.
 pub(crate) async fn serve(root: &Path, sources: Sources) {
     loop {
         match listen(root).await {
@@ -22,7 +22,7 @@ pub(crate) async fn serve(root: &Path, sources: Sources) {
                 let sources = sources.clone();
                 rpc::serve(listener, move |request| answer(sources.clone(), request)).await;
             }
-            Err(error) => tracing::warn!(%error, "nobody can ask who has which device"),
+            Err(error) => tracing::warn!(%error, "failed to serve the PodResources API"),
         }
         // The disk may have been full.
         tokio::time::sleep(RETRY).await;

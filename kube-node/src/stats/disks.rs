@@ -93,7 +93,7 @@ impl Disks {
         self.counting = None;
         match done.unwrap_or_else(|error| Err(Error::Failed(error.to_string()))) {
             Ok(counted) => self.last.extend(counted),
-            Err(error) => tracing::warn!(%error, "cannot see how full volumes are"),
+            Err(error) => tracing::warn!(%error, "failed to get volume usage"),
         }
     }
 }
@@ -108,7 +108,7 @@ fn count(config: &Config, pod: PodRef, at: Timestamp) -> (String, Arc<OnDisk>) {
     (pod.uid, Arc::new(found))
 }
 
-/// The file system of the agent's folder.
+/// The file system of the kubelet's folder.
 pub(super) async fn own(config: &Arc<Config>) -> Result<[Left; 2]> {
     let config = Arc::clone(config);
     blocking(move || Ok(disk_left(&config.root_dir))).await

@@ -15,7 +15,7 @@ use crate::{Error, Result, pod::security::pod_context};
 const FILES: u32 = 0o660;
 /// And with folders, which pass the group on.
 const FOLDERS: u32 = 0o2770;
-/// How deeply folders may be nested; each level is an open file of the agent.
+/// How deeply folders may be nested; each level is an open file of the kubelet.
 const DEEPEST: usize = 512;
 
 /// A pod's `fsGroup` and when it is applied to a volume that has files already.
@@ -90,7 +90,7 @@ impl Group {
             }
         });
         if let Err(error) = taken {
-            tracing::warn!(group = self.id, %error, "cannot give a file of a volume to the pod's group");
+            tracing::warn!(group = self.id, %error, "failed to apply fsGroup");
         }
     }
 

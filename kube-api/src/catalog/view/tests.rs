@@ -39,8 +39,8 @@ async fn a_view_shows_what_is_stored() {
     view.until(|names| names == &["a", "b"]).await;
     store.delete(format!("{root}a")).await.unwrap();
     view.until(|names| names == &["b"]).await;
-    drop(registry);
-    // It ends with the registry, and shows what it showed last.
+    registry.stop.cancel();
+    // It ends with the server, and shows what it showed last.
     view.until(|_| false).await;
     assert_eq!(*view.get(), ["b"]);
 }

@@ -32,7 +32,7 @@ impl fmt::Debug for Mesh {
 
 impl Mesh {
     /// One that does nothing until it is run. The client has to list and watch all Nodes, which a service proxy may
-    /// (`system:node-proxier`) and a node agent may not.
+    /// (`system:node-proxier`) and a kubelet may not.
     ///
     /// # Errors
     /// [`Error::Invalid`](kube_node_seam::Error::Invalid) for the configuration.
@@ -110,7 +110,7 @@ impl Mesh {
                     );
                 }
                 if applied.refused != last.refused {
-                    tracing::warn!(ranges = ?applied.refused, "pod ranges of nodes that are not believed");
+                    tracing::warn!(ranges = ?applied.refused, "ignoring untrusted pod CIDRs of nodes");
                 }
                 if applied.foreign != last.foreign {
                     tracing::warn!(ranges = ?applied.foreign, "somebody else's routes lead to pods of other machines");
