@@ -122,6 +122,8 @@ mod net;
 mod policy;
 mod registry;
 mod server;
+#[cfg(feature = "testing")]
+pub mod testing;
 
 pub use bootstrap::advertise::EndpointReconciler;
 pub use catalog::{discovery, openapi};

@@ -107,6 +107,8 @@ pub mod servicecidr;
 pub mod statefulset;
 pub mod storageversionmigrator;
 pub mod tainteviction;
+#[cfg(feature = "testing")]
+pub mod testing;
 pub mod ttl;
 pub mod ttlafterfinished;
 pub mod volumeexpansion;

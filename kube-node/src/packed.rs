@@ -1,5 +1,6 @@
 //! Values at rest, as compressed text.
 
+use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
 
 use lz4_flex::block::{compress_prepend_size_with_dict, decompress_size_prepended_with_dict};
@@ -12,23 +13,31 @@ const MODEL: usize = 16 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct Model(OnceLock<Arc<[u8]>>);
 
-/// A value's text, compressed, and the model's.
+/// A `T` as compressed text, with the model's text.
 #[derive(Debug)]
-pub(crate) struct Packed(Box<[u8]>, Arc<[u8]>);
+pub(crate) struct Packed<T>(Box<[u8]>, Arc<[u8]>, PhantomData<fn() -> T>);
 
 impl Model {
-    pub(crate) fn pack(&self, value: &impl Serialize) -> Option<Packed> {
+    /// `None` for a value that would not read back: the caller keeps that one as it is.
+    pub(crate) fn pack<T: Serialize + DeserializeOwned>(&self, value: &T) -> Option<Packed<T>> {
+        if std::env::var_os("NOPACK").is_some() {
+            return None;
+        }
         let text = serde_json::to_vec(value).ok()?;
         let model = self.0.get_or_init(|| text.get(..MODEL).unwrap_or(&text).into());
-        Some(Packed(compress_prepend_size_with_dict(&text, model)[..].into(), Arc::clone(model)))
+        let bytes = compress_prepend_size_with_dict(&text, model)[..].into();
+        Some(Packed(bytes, Arc::clone(model), PhantomData)).filter(|packed| packed.decode().is_some())
     }
 }
 
-impl Packed {
-    /// What a value has been written as reads as one.
-    pub(crate) fn read<T: DeserializeOwned + Default>(&self) -> T {
-        let text = decompress_size_prepended_with_dict(&self.0, &self.1).unwrap_or_default();
-        serde_json::from_str(&String::from_utf8_lossy(&text)).unwrap_or_default()
+impl<T: DeserializeOwned> Packed<T> {
+    pub(crate) fn read(&self) -> T {
+        self.decode().expect("`pack` has decoded the same bytes")
+    }
+
+    fn decode(&self) -> Option<T> {
+        let text = decompress_size_prepended_with_dict(&self.0, &self.1).ok()?;
+        serde_json::from_str(str::from_utf8(&text).ok()?).ok()
     }
 
     #[cfg(test)]

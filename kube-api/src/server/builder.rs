@@ -330,16 +330,10 @@ impl Builder {
         let wanted = Wanted { has_roles, has_flow: self.has_flow, endpoints: self.endpoints };
         let (advertiser, flow) = part("objects", bootstrap::run(&registry, wanted)).await?;
         let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;
-        let authorizer = auth::start(
-            &mut registry.admission,
-            &registry.reader,
-            &self.steps,
-            self.authorizer,
-            self.steps_file,
-        );
+        let (chain, reader) = (&mut registry.admission, &registry.reader);
+        let authorizer = auth::start(chain, reader, &self.steps, self.authorizer, self.steps_file);
         let authorizer = part("authorization", authorizer).await?;
-        part("admission", self.admission.complete(&mut registry.admission, &registry.reader, &authorizer))
-            .await?;
+        part("admission", self.admission.complete(chain, reader, &authorizer)).await?;
         let aggregator = has_roles.then(|| Aggregator::new(&registry));
         let registry = Arc::new(registry);
         part("definitions", crate::extension::crd::start(&registry)).await?;
@@ -371,12 +365,17 @@ impl Builder {
             advertiser,
             here: self.here,
         });
-        if let Some(flow) = &inner.flow {
-            tokio::spawn(bootstrap::flow::Keeper::new(flow).run(Arc::downgrade(&inner)));
-        }
-        if let Some(aggregator) = aggregator {
-            tokio::spawn(aggregator.run(Arc::downgrade(&inner)));
-        }
+        spawn_reconcilers(&inner, aggregator);
         Ok(ApiServer(inner))
+    }
+}
+
+/// Starts what keeps the mandatory flow schemas and the aggregated ClusterRoles up to date.
+fn spawn_reconcilers(inner: &Arc<Inner>, aggregator: Option<Aggregator>) {
+    if let Some(flow) = &inner.flow {
+        tokio::spawn(bootstrap::flow::Keeper::new(flow).run(Arc::downgrade(inner)));
+    }
+    if let Some(aggregator) = aggregator {
+        tokio::spawn(aggregator.run(Arc::downgrade(inner)));
     }
 }

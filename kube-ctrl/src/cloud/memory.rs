@@ -21,6 +21,8 @@ pub struct MemoryCloud {
 struct State {
     instances: BTreeMap<String, Instance>,
     balancers: BTreeMap<String, BTreeSet<String>>,
+    /// The last octet of each load balancer's IP.
+    octets: BTreeMap<String, u8>,
     routes: BTreeSet<Route>,
     failures: VecDeque<CloudError>,
 }
@@ -95,19 +97,22 @@ fn key(service: &Service) -> String {
 impl LoadBalancers for MemoryCloud {
     async fn ensure(&self, service: &Service, nodes: &[Arc<Node>]) -> Result<LoadBalancerStatus, CloudError> {
         let names = nodes.iter().filter_map(|node| node.metadata.name.clone()).collect();
-        self.act(|state| {
+        let octet = self.act(|state| {
+            let free = || (1..=254).find(|octet| !state.octets.values().any(|taken| taken == octet));
+            let octet = state.octets.get(&key(service)).copied().or_else(free)?;
+            state.octets.insert(key(service), octet);
             state.balancers.insert(key(service), names);
-            let place = state.balancers.keys().position(|known| *known == key(service)).unwrap_or_default();
-            let ingress = LoadBalancerIngress {
-                ip: Some(format!("203.0.113.{}", place + 1)),
-                ..LoadBalancerIngress::default()
-            };
-            LoadBalancerStatus { ingress: Some(vec![ingress]) }
-        })
+            Some(octet)
+        })?;
+        let octet =
+            octet.ok_or_else(|| CloudError::Failed("no free load balancer IP in 203.0.113.0/24".into()))?;
+        let ingress =
+            LoadBalancerIngress { ip: Some(format!("203.0.113.{octet}")), ..LoadBalancerIngress::default() };
+        Ok(LoadBalancerStatus { ingress: Some(vec![ingress]) })
     }
 
     async fn remove(&self, service: &Service) -> Result<(), CloudError> {
-        self.act(|state| _ = state.balancers.remove(&key(service)))
+        self.act(|state| _ = (state.balancers.remove(&key(service)), state.octets.remove(&key(service))))
     }
 }
 

@@ -188,3 +188,10 @@ async fn a_route_that_cannot_be_made_is_told() {
     let told = format!("{:?}", routes.plan(&view, jiff::Timestamp::UNIX_EPOCH));
     assert!(told.contains("FailedToCreateRoute") && told.contains("NoRouteCreated"), "{told}");
 }
+
+#[tokio::test]
+async fn local_balancers_keep_the_contract() {
+    let cloud = Arc::new(LocalBalancers::new(Informer::default(), "192.0.2.0/29".parse().unwrap()));
+    let harness = crate::testing::CloudHarness::new(cloud, "node-1");
+    crate::testing::cloud_checks().only(&["load_balancers"]).run(&harness).await;
+}

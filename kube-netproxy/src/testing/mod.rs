@@ -4,4 +4,5 @@ mod fake;
 mod suite;
 
 pub use fake::FakeDataplane;
-pub use suite::dataplane_suite;
+pub use kube_store_contract::Suite;
+pub use suite::{dataplane_checks, dataplane_suite};

@@ -1,8 +1,11 @@
 //! What every dataplane has to pass.
+#![expect(clippy::unwrap_used, reason = "a suite reports by panicking")]
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+
+use kube_store_contract::{Suite, suite};
 
 use crate::{
     Applied, Backend, Dataplane, Destination, Frontend, FrontendKey, Masquerade, Protocol, Ruleset,
@@ -21,74 +24,64 @@ use crate::{
 /// # Panics
 /// When the dataplane breaks its contract; the message says where.
 pub async fn dataplane_suite(dataplane: &dyn Dataplane) {
-    let mut suite = Suite { dataplane, ruleset: Ruleset::default() };
-    suite.cleanup("with nothing there").await;
-    suite.starts_from_nothing().await;
-    suite.applies_differences().await;
-    suite.takes_another_ruleset().await;
-    suite.starts_again_after_cleanup().await;
-    suite.cleanup("at the end").await;
+    dataplane_checks().run(dataplane).await;
 }
 
-struct Suite<'a> {
-    dataplane: &'a dyn Dataplane,
-    ruleset: Ruleset,
+/// The checks of [`dataplane_suite`], to select from.
+pub fn dataplane_checks<'a>() -> Suite<dyn Dataplane + 'a> {
+    suite![starts_from_nothing, applies_differences, takes_another_ruleset, starts_again_after_cleanup]
 }
 
 const NOTHING: Applied = Applied { rebuilt: false, added: 0, removed: 0 };
 
-impl Suite<'_> {
-    #[expect(clippy::expect_used, reason = "a suite speaks by panicking")]
-    async fn apply(&self, what: &str) -> Applied {
-        self.dataplane
-            .apply(&self.ruleset)
-            .await
-            .map_err(|error| format!("{what}: {error}"))
-            .expect("applies")
-    }
+/// Applies an empty ruleset, and then one with two Services, which it returns.
+async fn two_services(dataplane: &dyn Dataplane) -> Ruleset {
+    let mut ruleset = Ruleset::default();
+    dataplane.apply(&ruleset).await.unwrap();
+    ruleset.set("default/a", Some(service(1, &[1, 2])));
+    ruleset.set("default/b", Some(service(2, &[])));
+    let applied = dataplane.apply(&ruleset).await.unwrap();
+    assert!(!applied.rebuilt && applied.added >= 2 && applied.removed == 0, "two services: {applied:?}");
+    ruleset
+}
 
-    #[expect(clippy::expect_used, reason = "a suite speaks by panicking")]
-    async fn cleanup(&self, what: &str) {
-        self.dataplane.cleanup().await.map_err(|error| format!("{what}: {error}")).expect("cleans up");
-    }
+async fn starts_from_nothing(dataplane: &dyn Dataplane) {
+    dataplane.cleanup().await.expect("cleanup succeeds with nothing there");
+    let ruleset = Ruleset::default();
+    assert!(dataplane.apply(&ruleset).await.unwrap().rebuilt, "the first application rebuilds");
+    assert_eq!(dataplane.apply(&ruleset).await.unwrap(), NOTHING, "the same ruleset changes nothing");
+    dataplane.cleanup().await.unwrap();
+}
 
-    async fn starts_from_nothing(&mut self) {
-        assert!(self.apply("an empty ruleset").await.rebuilt, "the first application rebuilds");
-        assert_eq!(self.apply("nothing new").await, NOTHING, "the same ruleset changes nothing");
-    }
+async fn applies_differences(dataplane: &dyn Dataplane) {
+    let mut ruleset = two_services(dataplane).await;
+    assert_eq!(dataplane.apply(&ruleset).await.unwrap(), NOTHING, "the same ruleset changes nothing");
+    ruleset.set("default/a", Some(service(1, &[2, 3])));
+    let applied = dataplane.apply(&ruleset).await.unwrap();
+    assert!(!applied.rebuilt && applied.added > 0, "another endpoint: {applied:?}");
+    ruleset.set("default/a", None);
+    let applied = dataplane.apply(&ruleset).await.unwrap();
+    assert!(!applied.rebuilt && applied.removed > 0, "a service less: {applied:?}");
+    assert_eq!(dataplane.apply(&ruleset).await.unwrap(), NOTHING, "the same ruleset changes nothing");
+    dataplane.cleanup().await.unwrap();
+}
 
-    async fn applies_differences(&mut self) {
-        self.ruleset.set("default/a", Some(service(1, &[1, 2])));
-        self.ruleset.set("default/b", Some(service(2, &[])));
-        let applied = self.apply("two services").await;
-        assert!(!applied.rebuilt && applied.added >= 2 && applied.removed == 0, "two services: {applied:?}");
-        assert_eq!(self.apply("nothing new").await, NOTHING, "the same ruleset changes nothing");
+/// A clone is equal, but its history is unknown; the dataplane has to compare.
+async fn takes_another_ruleset(dataplane: &dyn Dataplane) {
+    let mut other = two_services(dataplane).await.clone();
+    other.set("default/c", Some(service(3, &[4])));
+    other.set("default/b", None);
+    let applied = dataplane.apply(&other).await.unwrap();
+    assert!(applied.added > 0 && applied.removed > 0, "another ruleset: {applied:?}");
+    dataplane.cleanup().await.unwrap();
+}
 
-        self.ruleset.set("default/a", Some(service(1, &[2, 3])));
-        let applied = self.apply("another endpoint").await;
-        assert!(!applied.rebuilt && applied.added > 0, "another endpoint: {applied:?}");
-
-        self.ruleset.set("default/a", None);
-        let applied = self.apply("a service less").await;
-        assert!(!applied.rebuilt && applied.removed > 0, "a service less: {applied:?}");
-        assert_eq!(self.apply("nothing new").await, NOTHING, "the same ruleset changes nothing");
-    }
-
-    /// A clone is equal, but its history is unknown; the dataplane has to compare.
-    async fn takes_another_ruleset(&mut self) {
-        let mut other = self.ruleset.clone();
-        other.set("default/c", Some(service(3, &[4])));
-        other.set("default/b", None);
-        self.ruleset = other;
-        let applied = self.apply("another ruleset").await;
-        assert!(applied.added > 0 && applied.removed > 0, "another ruleset: {applied:?}");
-    }
-
-    async fn starts_again_after_cleanup(&mut self) {
-        self.cleanup("with rules there").await;
-        let applied = self.apply("after cleaning up").await;
-        assert!(applied.rebuilt && applied.added > 0, "after cleaning up: {applied:?}");
-    }
+async fn starts_again_after_cleanup(dataplane: &dyn Dataplane) {
+    let ruleset = two_services(dataplane).await;
+    dataplane.cleanup().await.unwrap();
+    let applied = dataplane.apply(&ruleset).await.unwrap();
+    assert!(applied.rebuilt && applied.added > 0, "after cleanup: {applied:?}");
+    dataplane.cleanup().await.unwrap();
 }
 
 /// A service on loopback addresses, so that any dataplane may bind or program it.

@@ -40,7 +40,7 @@ pub(crate) struct Outline {
 #[derive(Debug)]
 enum Form {
     Decoded(Arc<Pod>),
-    Packed(Packed),
+    Packed(Packed<Pod>),
 }
 
 impl Outline {
@@ -135,6 +135,15 @@ mod tests {
         let model = Model::default();
         packed(&pod("first", 200), &model);
         assert!(packed(&pod("second", 200), &model) < 100);
+    }
+
+    #[test]
+    fn a_pod_that_would_not_read_back_stays_decoded() {
+        let nested = (0..200).fold(json!({}), |inner, _| json!({"f:a": inner}));
+        let metadata = json!({"name": "p", "managedFields": [{"fieldsV1": nested}]});
+        let pod: Arc<Pod> = Arc::new(from_value(json!({"metadata": metadata})).unwrap());
+        let kept = Kept::new(Arc::clone(&pod));
+        assert!(!kept.pack(&pod, &Model::default()) && kept.get() == pod);
     }
 
     #[test]

@@ -5,7 +5,7 @@ mod client;
 pub(crate) mod dial;
 #[cfg(feature = "etcd")]
 mod encode;
-mod r#gen;
+pub(crate) mod r#gen;
 #[cfg(feature = "server")]
 pub(crate) mod server;
 #[cfg(feature = "etcd")]

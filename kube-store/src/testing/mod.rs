@@ -19,9 +19,20 @@ pub mod simulation;
 mod txns;
 mod watches;
 
+use std::sync::Arc;
+
 use futures::StreamExt;
+pub use kube_store_contract::Suite;
+use kube_store_contract::suite;
 
 use crate::{KeyValue, Store, WatchResponse, WatchStream};
+
+/// The generated messages and clients of etcd's API, for this crate's own tests.
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub mod wire {
+    pub use crate::etcd::r#gen::{etcdserverpb, v3electionpb, v3lockpb};
+}
 
 /// Keys and values of each bucket, in order.
 #[cfg(feature = "server")]
@@ -38,27 +49,34 @@ pub fn snapshot_entries(snapshot: &std::path::Path) -> crate::Result<SnapshotEnt
 
 /// Runs every check, each on a store of its own from `make`, which must be empty. Panics at the first deviation.
 pub async fn conformance<S: Store>(make: impl AsyncFn() -> S) {
-    ranges::counters_follow_a_key(&make().await).await;
-    ranges::selects_what_is_asked(&make().await).await;
-    ranges::pages_are_one_snapshot(&make().await).await;
-    txns::all_or_nothing_in_one_revision(&make().await).await;
-    txns::conditions_choose_the_list(&make().await).await;
-    txns::conditions_on_ranges(&make().await).await;
-    txns::a_key_is_changed_once(&make().await).await;
-    txns::keeps_value_or_lease(&make().await).await;
-    txns::compare_and_swap_loses_no_update(make().await).await;
-    history::old_revisions_stay_until_compacted(&make().await).await;
-    history::compaction_names_its_revision(&make().await).await;
-    watches::reports_in_order(&make().await).await;
-    watches::starts_where_told(&make().await).await;
-    watches::one_revision_is_one_response(&make().await).await;
-    watches::filters(&make().await).await;
-    watches::progress_follows_everything_before(&make().await).await;
-    watches::loses_nothing_under_load(make().await).await;
-    leases::keys_go_with_their_lease(&make().await).await;
-    leases::rebinding_moves_a_key(&make().await).await;
-    leases::are_kept_alive_and_listed(&make().await).await;
-    leases::expire(&make().await).await;
+    checks().run_each(async || Arc::new(make().await) as Arc<dyn Store>).await;
+}
+
+/// The checks of [`conformance`], to select from. Each needs an empty store: use [`Suite::run_each`].
+pub fn checks() -> Suite<Arc<dyn Store>> {
+    suite![
+        ranges::counters_follow_a_key,
+        ranges::selects_what_is_asked,
+        ranges::pages_are_one_snapshot,
+        txns::all_or_nothing_in_one_revision,
+        txns::conditions_choose_the_list,
+        txns::conditions_on_ranges,
+        txns::a_key_is_changed_once,
+        txns::keeps_value_or_lease,
+        txns::compare_and_swap_loses_no_update,
+        history::old_revisions_stay_until_compacted,
+        history::compaction_names_its_revision,
+        watches::reports_in_order,
+        watches::starts_where_told,
+        watches::one_revision_is_one_response,
+        watches::filters,
+        watches::progress_follows_everything_before,
+        watches::loses_nothing_under_load,
+        leases::keys_go_with_their_lease,
+        leases::rebinding_moves_a_key,
+        leases::are_kept_alive_and_listed,
+        leases::expire,
+    ]
 }
 
 /// The next response with events.

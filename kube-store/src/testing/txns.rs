@@ -136,10 +136,9 @@ pub(super) async fn keeps_value_or_lease(store: &impl Store) {
     assert!(matches!(error, Error::Invalid(InvalidRequest::LeaseProvided)), "{error}");
 }
 
-pub(super) async fn compare_and_swap_loses_no_update(store: impl Store) {
+pub(super) async fn compare_and_swap_loses_no_update(store: &Arc<dyn Store>) {
     const TASKS: usize = 8;
     const ROUNDS: usize = 20;
-    let store = Arc::new(store);
     let tasks = (0..TASKS).map(|_| {
         let store = store.clone();
         tokio::spawn(async move {

@@ -88,10 +88,9 @@ pub(super) async fn progress_follows_everything_before(store: &impl Store) {
     assert_eq!(seen.last(), Some(&(last, 0)));
 }
 
-pub(super) async fn loses_nothing_under_load(store: impl Store) {
+pub(super) async fn loses_nothing_under_load(store: &Arc<dyn Store>) {
     const WRITERS: usize = 6;
     const PUTS: usize = 40;
-    let store = Arc::new(store);
     let start = store.revision().await.unwrap() + 1;
     let end = start + (WRITERS * PUTS) as i64;
     let writers = (0..WRITERS).map(|writer| {

@@ -125,7 +125,7 @@ fn tables() -> String {
 
 #[test]
 fn the_tables_of_the_gateway_match_the_proto_files() {
-    check_file(&tables(), "src/etcd/server/gateway/gen/messages.rs");
+    check_file(&tables(), "src/etcd/server/gateway/messages.rs");
 }
 
 #[test]
@@ -133,5 +133,5 @@ fn generated_code_matches_the_proto_files() {
     check("etcd-v3.proto", "etcdserverpb", "src/etcd/gen");
     check("v3lock.proto", "v3lockpb", "src/etcd/gen");
     check("v3election.proto", "v3electionpb", "src/etcd/gen");
-    check("peer.proto", "kubestore.peer", "src/raft/peer/gen");
+    check_file(&generate("peer.proto", "kubestore.peer"), "src/raft/peer/gen/messages.rs");
 }

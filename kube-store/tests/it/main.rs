@@ -25,5 +25,3 @@ mod streams;
 mod upkeep;
 mod users;
 mod watchers;
-#[path = "../../src/etcd/gen/mod.rs"]
-mod wire;

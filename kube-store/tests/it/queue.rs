@@ -8,11 +8,13 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::users::{config, enable_users, serve};
-use crate::wire::etcdserverpb as keys;
-use crate::wire::v3electionpb::election_client::ElectionClient;
-use crate::wire::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest};
-use crate::wire::v3lockpb::lock_client::LockClient;
-use crate::wire::v3lockpb::{LockRequest, UnlockRequest};
+use kube_store::testing::wire::etcdserverpb as keys;
+use kube_store::testing::wire::v3electionpb::election_client::ElectionClient;
+use kube_store::testing::wire::v3electionpb::{
+    CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
+};
+use kube_store::testing::wire::v3lockpb::lock_client::LockClient;
+use kube_store::testing::wire::v3lockpb::{LockRequest, UnlockRequest};
 
 async fn served() -> (Arc<MemoryStore>, Channel) {
     let store = Arc::new(MemoryStore::new());

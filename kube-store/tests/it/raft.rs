@@ -508,7 +508,7 @@ async fn of_two_changes_that_do_not_know_of_each_other_one_is_made() {
 
 #[tokio::test(start_paused = true)]
 async fn who_wants_a_leader_hears_at_once_that_there_is_none() {
-    use crate::wire::etcdserverpb as pb;
+    use kube_store::testing::wire::etcdserverpb as pb;
     // The two others never come.
     let group = LocalNetwork::default();
     let member = RaftStore::open(MemoryEngine::default(), RaftConfig::member(1, 3), group.transport(1)).await;

@@ -10,7 +10,7 @@ use kube_store::{EtcdServer, Store, StoreExt, WatchRequest};
 use tonic::Status;
 
 use crate::users::{config, serve};
-use crate::wire::etcdserverpb as pb;
+use kube_store::testing::wire::etcdserverpb as pb;
 
 async fn open(network: &LocalNetwork, config: RaftConfig) -> Arc<RaftStore> {
     let id = config.id;

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::wire::etcdserverpb as pb;
+use kube_store::testing::wire::etcdserverpb as pb;
 use pb::watch_request::RequestUnion;
 
 /// A store that never begins a watch, as a member that finds no leader; it says when it was asked.

@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::wire::etcdserverpb as pb;
+use kube_store::testing::wire::etcdserverpb as pb;
 
 pub(crate) async fn serve(server: EtcdServer) -> Channel {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -10,7 +10,7 @@ use tonic::transport::Channel;
 
 use crate::front::get;
 use crate::planted::{Planted, connect, serve};
-use crate::wire::etcdserverpb as pb;
+use kube_store::testing::wire::etcdserverpb as pb;
 use pb::watch_client::WatchClient;
 
 /// Events that are more than what any feed keeps, and their size.

@@ -23,11 +23,13 @@
 //!
 //! ```no_run
 //! # async fn check(runtime: std::sync::Arc<dyn kube_node_seam::Runtime>, scratch: std::path::PathBuf) {
-//! use kube_node_seam::testing::{RuntimeHarness, image_suite, runtime_suite};
+//! use kube_node_seam::testing::{RuntimeHarness, image_suite, runtime_checks, runtime_suite};
 //!
 //! let image = "docker.io/library/busybox:latest";
 //! let harness = RuntimeHarness::with_shell(runtime.clone(), image, &["sh"], scratch);
 //! runtime_suite(&harness).await;
+//! // Or a selection, while `exec` and `attach` are not written yet.
+//! runtime_checks().skip(&["streams"]).run(&harness).await;
 //! image_suite(&*runtime.images(), image).await;
 //! # }
 //! ```
@@ -43,6 +45,7 @@ mod storage;
 pub use fake_network::FakeNetwork;
 pub use fake_storage::FakeStorage;
 pub use image::{ABSENT_IMAGE, image_suite};
-pub use network::{NetworkHarness, network_suite};
-pub use runtime::{RuntimeHarness, Workload, runtime_suite};
-pub use storage::{StorageHarness, storage_suite};
+pub use kube_store_contract::Suite;
+pub use network::{NetworkHarness, network_checks, network_suite};
+pub use runtime::{RuntimeHarness, Workload, runtime_checks, runtime_suite};
+pub use storage::{StorageHarness, storage_checks, storage_suite};

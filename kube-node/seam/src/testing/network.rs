@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use kube_store_contract::{Suite, suite};
 
 use crate::Error;
 use crate::{NetworkPlugin, PodNetwork, PodRef, SandboxId};
@@ -58,14 +59,31 @@ impl NetworkHarness {
 /// # Panics
 /// When the plugin breaks the contract of [`NetworkPlugin`]; the message says where.
 pub async fn network_suite(harness: &NetworkHarness) {
+    network_checks().run(harness).await;
+}
+
+/// The checks of [`network_suite`], to select from.
+pub fn network_checks() -> Suite<NetworkHarness> {
+    suite![
+        a_configured_network_is_ready,
+        what_was_not_added_is_not_there,
+        each_sandbox_gets_its_own_addresses,
+        adding_twice_is_adding_once,
+        what_is_in_use_survives_other_ranges,
+        the_namespace_may_be_gone,
+    ]
+}
+
+/// Configures the plugin, and returns two pods for it.
+async fn configured(harness: &NetworkHarness) -> [PodNetwork; 2] {
     harness.plugin.configure(&[harness.range]).await.unwrap();
+    harness.pods()
+}
+
+async fn a_configured_network_is_ready(harness: &NetworkHarness) {
+    configured(harness).await;
     let ready = harness.plugin.ready().await.unwrap();
     assert!(ready.ready, "a configured network is ready: {ready:?}");
-    what_was_not_added_is_not_there(harness).await;
-    each_sandbox_gets_its_own_addresses(harness).await;
-    adding_twice_is_adding_once(harness).await;
-    what_is_in_use_survives_other_ranges(harness).await;
-    the_namespace_may_be_gone(harness).await;
 }
 
 /// Takes everything back, twice.
@@ -77,7 +95,7 @@ async fn remove_all(harness: &NetworkHarness) {
 }
 
 async fn what_was_not_added_is_not_there(harness: &NetworkHarness) {
-    for pod in &harness.pods() {
+    for pod in &configured(harness).await {
         let checked = harness.plugin.check(pod).await;
         assert!(matches!(checked, Err(Error::Failed(_))), "a sandbox that was not added: {checked:?}");
         harness.plugin.remove(pod).await.unwrap();
@@ -85,7 +103,7 @@ async fn what_was_not_added_is_not_there(harness: &NetworkHarness) {
 }
 
 async fn each_sandbox_gets_its_own_addresses(harness: &NetworkHarness) {
-    let [one, two] = harness.pods();
+    let [one, two] = configured(harness).await;
     let (first, second) = tokio::join!(harness.plugin.add(&one), harness.plugin.add(&two));
     let (first, second) = (first.unwrap(), second.unwrap());
     for status in [&first, &second] {
@@ -102,7 +120,7 @@ async fn each_sandbox_gets_its_own_addresses(harness: &NetworkHarness) {
 }
 
 async fn adding_twice_is_adding_once(harness: &NetworkHarness) {
-    let [pod, _] = harness.pods();
+    let [pod, _] = configured(harness).await;
     let first = harness.plugin.add(&pod).await.unwrap();
     assert_eq!(harness.plugin.add(&pod).await.unwrap(), first, "adding again returns what was returned");
     harness.plugin.configure(&[harness.range]).await.unwrap();
@@ -113,7 +131,7 @@ async fn adding_twice_is_adding_once(harness: &NetworkHarness) {
 }
 
 async fn what_is_in_use_survives_other_ranges(harness: &NetworkHarness) {
-    let [old, new] = harness.pods();
+    let [old, new] = configured(harness).await;
     let first = harness.plugin.add(&old).await.unwrap();
     harness.plugin.configure(&[harness.next_range]).await.unwrap();
     harness.plugin.check(&old).await.expect("what is in use stays in use");
@@ -126,7 +144,7 @@ async fn what_is_in_use_survives_other_ranges(harness: &NetworkHarness) {
 }
 
 async fn the_namespace_may_be_gone(harness: &NetworkHarness) {
-    let [pod, _] = harness.pods();
+    let [pod, _] = configured(harness).await;
     harness.plugin.add(&pod).await.unwrap();
     let gone = PodNetwork { netns: "/no/such/namespace".into(), ..pod };
     harness.plugin.remove(&gone).await.unwrap();

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use kube_store_contract::{Suite, suite};
+
 use crate::{PodRef, PublishVolume, StageVolume, StoragePlugin, VolumeRef};
 
 /// A storage plugin to examine.
@@ -83,10 +85,21 @@ impl StorageHarness {
 /// # Panics
 /// When the plugin breaks the contract of [`StoragePlugin`]; the message says where.
 pub async fn storage_suite(harness: &StorageHarness) {
+    storage_checks().run(harness).await;
+}
+
+/// The checks of [`storage_suite`], to select from.
+pub fn storage_checks() -> Suite<StorageHarness> {
+    suite![
+        a_driver_has_a_name,
+        what_was_not_made_can_be_undone,
+        pods_share_a_volume,
+        a_volume_keeps_its_files
+    ]
+}
+
+async fn a_driver_has_a_name(harness: &StorageHarness) {
     assert!(!harness.plugin.name().is_empty(), "a driver has a name");
-    what_was_not_made_can_be_undone(harness).await;
-    pods_share_a_volume(harness).await;
-    a_volume_keeps_its_files(harness).await;
 }
 
 async fn what_was_not_made_can_be_undone(harness: &StorageHarness) {
@@ -108,9 +121,14 @@ async fn pods_share_a_volume(harness: &StorageHarness) {
         harness.unpublish("one").await;
     }
     assert!(two.join("file").exists(), "the other pod keeps its volume");
+    std::fs::remove_file(two.join("file")).unwrap();
+    harness.unpublish("two").await;
+    harness.unstage().await;
 }
 
 async fn a_volume_keeps_its_files(harness: &StorageHarness) {
+    harness.stage().await;
+    std::fs::write(harness.publish("two").await.join("file"), "content").unwrap();
     harness.unpublish("two").await;
     for _ in 0..2 {
         harness.unstage().await;

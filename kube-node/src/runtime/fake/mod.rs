@@ -14,7 +14,6 @@ mod runtime;
 mod script;
 mod session;
 mod state;
-mod tags;
 
 pub use runtime::FakeRuntime;
 pub use script::{Command, Script};

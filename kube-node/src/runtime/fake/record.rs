@@ -2,40 +2,19 @@
 
 use jiff::Timestamp;
 
-use super::{load::Load, tags::Tags};
-use crate::seam::{ContainerState, ContainerStats, ContainerStatus, Resources, SandboxStatus};
+use super::load::Load;
+use crate::seam::{ContainerState, ContainerStats, ContainerStatus, Resources};
 
 #[derive(Debug)]
 pub(super) struct Container {
-    /// Without what `tags` has.
     pub(super) status: ContainerStatus,
-    pub(super) tags: Tags,
     pub(super) pod_uid: String,
     pub(super) resources: Resources,
     pub(super) cdi_devices: Vec<String>,
     pub(super) load: Load,
 }
 
-#[derive(Debug)]
-pub(super) struct Sandbox {
-    /// Without what `tags` has.
-    pub(super) status: SandboxStatus,
-    pub(super) tags: Tags,
-}
-
-impl Sandbox {
-    pub(super) fn shown(&self) -> SandboxStatus {
-        let (labels, annotations) = self.tags.read();
-        SandboxStatus { labels, annotations, ..self.status.clone() }
-    }
-}
-
 impl Container {
-    pub(super) fn shown(&self) -> ContainerStatus {
-        let (labels, annotations) = self.tags.read();
-        ContainerStatus { labels, annotations, ..self.status.clone() }
-    }
-
     /// CPU time that it seems to have used so far; nothing when it does not run.
     pub(super) fn cpu_nanos(&self, now: Timestamp) -> u64 {
         let since = self.status.started_at.filter(|_| self.status.state == ContainerState::Running);

@@ -13,7 +13,6 @@ use tokio_stream::wrappers::{BroadcastStream, errors::BroadcastStreamRecvError};
 use super::{
     Script,
     images::FakeImages,
-    record::Sandbox,
     session,
     state::{State, reason_for},
 };
@@ -175,13 +174,11 @@ impl Runtime for FakeRuntime {
         for container in running.iter().filter(|c| c.state == ContainerState::Running) {
             self.end(&container.id, KILLED, ContainerReason::Error);
         }
-        let changed = self.state.lock().sandboxes.get_mut(id).map(Box::as_mut).map(
-            |Sandbox { status: sandbox, .. }| {
-                sandbox.state = SandboxState::NotReady;
-                sandbox.ips.clear();
-                sandbox.pod.uid.clone()
-            },
-        );
+        let changed = self.state.lock().sandboxes.get_mut(id).map(Box::as_mut).map(|sandbox| {
+            sandbox.state = SandboxState::NotReady;
+            sandbox.ips.clear();
+            sandbox.pod.uid.clone()
+        });
         if let Some(uid) = changed {
             self.send(uid, RuntimeEventKind::SandboxChanged(id.clone()));
         }
@@ -196,7 +193,7 @@ impl Runtime for FakeRuntime {
             state.sandboxes.remove(id)
         };
         if let Some(sandbox) = removed {
-            self.send(sandbox.status.pod.uid, RuntimeEventKind::SandboxChanged(id.clone()));
+            self.send(sandbox.pod.uid, RuntimeEventKind::SandboxChanged(id.clone()));
         }
         Ok(())
     }
@@ -207,8 +204,8 @@ impl Runtime for FakeRuntime {
             .lock()
             .sandboxes
             .values()
-            .filter(|s| filter.matches(&s.status))
-            .map(|sandbox| sandbox.shown())
+            .filter(|s| filter.matches(s))
+            .map(|sandbox| (**sandbox).clone())
             .collect())
     }
 
@@ -279,7 +276,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>> {
-        Ok(self.state.lock().matching(filter).map(|(_, status)| status).collect())
+        Ok(self.state.lock().matching(filter).map(|container| container.status.clone()).collect())
     }
 
     async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
@@ -355,8 +352,9 @@ impl Runtime for FakeRuntime {
 
     async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
         let (now, state) = (self.look(), self.state.lock());
-        let running = state.matching(filter).filter(|(_, status)| status.state == ContainerState::Running);
-        Ok(running.map(|(container, _)| container.stats(now)).collect())
+        let running =
+            state.matching(filter).filter(|container| container.status.state == ContainerState::Running);
+        Ok(running.map(|container| container.stats(now)).collect())
     }
 
     async fn node_stats(&self) -> Result<Option<NodeStats>> {

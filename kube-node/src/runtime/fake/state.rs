@@ -8,15 +8,9 @@ use std::{
 use ipnet::IpNet;
 use jiff::Timestamp;
 
-use super::{
-    Script,
-    load::Load,
-    record::{Container, Sandbox},
-    tags::{Marks, Tags},
-};
+use super::{Script, load::Load, record::Container};
 use crate::{
     Error, Result,
-    packed::Model,
     seam::{
         ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus,
         ImageStatus, NodeStats, SandboxConfig, SandboxId, SandboxState, SandboxStatus,
@@ -25,7 +19,7 @@ use crate::{
 
 #[derive(Debug)]
 pub(super) struct State {
-    pub(super) sandboxes: HashMap<SandboxId, Box<Sandbox>>,
+    pub(super) sandboxes: HashMap<SandboxId, Box<SandboxStatus>>,
     pub(super) containers: HashMap<ContainerId, Box<Container>>,
     pub(super) images: BTreeMap<String, ImageStatus>,
     pub(super) scripts: HashMap<String, Script>,
@@ -33,8 +27,6 @@ pub(super) struct State {
     /// When the node began, and the CPU time of containers that have ended since.
     since: Timestamp,
     spent: u64,
-    /// For the tags of sandboxes, and for those of containers.
-    models: (Model, Model),
     next_id: u64,
     next_address: u128,
 }
@@ -49,7 +41,6 @@ impl State {
             cidrs,
             since,
             spent: 0,
-            models: Default::default(),
             next_id: 0,
             next_address: 0,
         }
@@ -71,10 +62,11 @@ impl State {
             state: SandboxState::Ready,
             created_at: now,
             ips,
+            labels: config.labels.clone(),
+            annotations: config.annotations.clone(),
             ..SandboxStatus::default()
         };
-        let tags = Tags::new(&config.labels, &config.annotations, &self.models.0);
-        self.sandboxes.insert(id.clone(), Box::new(Sandbox { status, tags }));
+        self.sandboxes.insert(id.clone(), Box::new(status));
         Ok(id)
     }
 
@@ -83,7 +75,6 @@ impl State {
         let used: std::collections::HashSet<IpAddr> = self
             .sandboxes
             .values()
-            .map(|sandbox| &sandbox.status)
             .filter(|s| s.state == SandboxState::Ready)
             .flat_map(|s| s.ips.iter().copied())
             .collect();
@@ -113,7 +104,7 @@ impl State {
         now: Timestamp,
     ) -> Result<ContainerId> {
         let box_status =
-            &self.sandboxes.get(sandbox).ok_or_else(|| Error::not_found("sandbox", &sandbox.0))?.status;
+            self.sandboxes.get(sandbox).ok_or_else(|| Error::not_found("sandbox", &sandbox.0))?;
         if box_status.state != SandboxState::Ready {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
@@ -143,27 +134,20 @@ impl State {
             image: config.user_image.clone(),
             image_ref: config.image.clone(),
             log_path,
+            labels: config.labels.clone(),
+            annotations: config.annotations.clone(),
             ..ContainerStatus::default()
         };
         let load = Load::of(config, sandbox_config);
         let resources = config.linux.resources.clone();
         let cdi_devices = config.cdi_devices.clone();
-        let tags = Tags::new(&config.labels, &config.annotations, &self.models.1);
-        let container = Container { status, tags, pod_uid, resources, cdi_devices, load };
+        let container = Container { status, pod_uid, resources, cdi_devices, load };
         self.containers.insert(id.clone(), Box::new(container));
         Ok(id)
     }
 
-    /// The containers that a filter lets through, each with all of its status.
-    pub(super) fn matching<'a>(
-        &'a self,
-        filter: &'a ContainerFilter,
-    ) -> impl Iterator<Item = (&'a Container, ContainerStatus)> {
-        let (marks, rest) =
-            (Marks::of(&filter.labels), ContainerFilter { labels: BTreeMap::new(), ..filter.clone() });
-        let likely =
-            self.containers.values().filter(move |c| c.tags.may_have(marks) && rest.matches(&c.status));
-        likely.map(|c| (&**c, c.shown())).filter(|(_, status)| filter.matches(status))
+    pub(super) fn matching(&self, filter: &ContainerFilter) -> impl Iterator<Item = &Container> {
+        self.containers.values().map(Box::as_ref).filter(|container| filter.matches(&container.status))
     }
 
     pub(super) fn container(&mut self, id: &ContainerId) -> Result<&mut Container> {

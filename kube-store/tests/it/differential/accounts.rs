@@ -8,7 +8,7 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
 use super::side::{Answer, Side, answer, header};
-use crate::wire::etcdserverpb as pb;
+use kube_store::testing::wire::etcdserverpb as pb;
 use pb::permission::Type;
 
 /// The password of every user who has one.

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::side::Side;
 use super::traffic::Call;
 use crate::peer::{Etcd, scratch};
-use crate::wire::etcdserverpb as pb;
+use kube_store::testing::wire::etcdserverpb as pb;
 use pb::request_op::Request;
 
 fn put(key: &'static str) -> pb::PutRequest {

@@ -4,7 +4,7 @@ use tonic::{Response, Status};
 
 use super::side::{Answer, Side, answer, header};
 use super::traffic::Kind;
-use crate::wire::etcdserverpb as pb;
+use kube_store::testing::wire::etcdserverpb as pb;
 
 /// Whose number a call names.
 #[derive(Debug, Clone, Copy)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 use super::side::{Answer, Side, answer, header};
-use crate::wire::etcdserverpb as pb;
-use crate::wire::{v3electionpb as election, v3lockpb as lock};
+use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::testing::wire::{v3electionpb as election, v3lockpb as lock};
 
 /// The leases of the two, which need not be there, and may be the same.
 #[derive(Debug, Clone, Copy)]

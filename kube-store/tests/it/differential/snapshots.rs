@@ -8,7 +8,7 @@ use prost::Message;
 use tokio::time::Instant;
 
 use super::side::{Answer, Side, answer, header};
-use crate::wire::etcdserverpb as pb;
+use kube_store::testing::wire::etcdserverpb as pb;
 
 /// Per bucket its entries, as text.
 type Content = BTreeMap<String, Vec<String>>;

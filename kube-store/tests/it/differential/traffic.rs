@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::accounts::Account;
 use super::members::Membership;
 use super::queues::{Queue, Service};
-use crate::wire::etcdserverpb as pb;
+use kube_store::testing::wire::etcdserverpb as pb;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request;

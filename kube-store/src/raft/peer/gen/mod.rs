@@ -3,5 +3,4 @@
 #![expect(clippy::too_many_lines, clippy::allow_attributes_without_reason, reason = "generated code")]
 
 #[rustfmt::skip]
-#[path = "kubestore.peer.rs"]
 pub mod messages;

@@ -1,0 +1,131 @@
+//! For implementers of the server's seams (feature `testing`): a [`Lookup`] in memory, with which an
+//! [`Admission`](crate::admission::Admission) plugin is tested without a server, and contract suites.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use std::sync::Arc;
+//! use kube_api::admission::Lookup;
+//! use kube_api::auth::{StaticTokens, SystemAuthorizer};
+//! use kube_api::testing::{MemoryLookup, TokenHarness, authorizer_checks, token_checks};
+//!
+//! let lookup = MemoryLookup::default().with("", "namespaces", serde_json::json!({"metadata": {"name": "a"}}));
+//! assert!(lookup.get("", "namespaces", "", "a").await?.is_some());
+//! assert!(lookup.list("", "pods", "a").await?.is_empty());
+//!
+//! authorizer_checks().run(&SystemAuthorizer).await;
+//! let tokens = Arc::new(StaticTokens::from_csv("d41d8cd98f00,ci,1")?);
+//! token_checks().run(&TokenHarness::new(tokens, "d41d8cd98f00")).await;
+//! # Ok(())
+//! # }
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kube_api_schema::object::meta;
+pub use kube_store_contract::Suite;
+use kube_store_contract::suite;
+use serde_json::Value;
+
+use crate::admission::Lookup;
+use crate::auth::{Authorizer, Decision, Question, TokenAuthenticator};
+use crate::{Result, User};
+
+/// A fixed set of objects.
+#[derive(Debug, Clone, Default)]
+pub struct MemoryLookup(BTreeMap<[String; 4], Arc<Value>>);
+
+impl MemoryLookup {
+    /// Adds or replaces an object of this resource.
+    #[must_use]
+    pub fn with(mut self, group: &str, plural: &str, object: Value) -> Self {
+        let key = [group, plural, meta(&object, "namespace"), meta(&object, "name")].map(str::to_owned);
+        self.0.insert(key, Arc::new(object));
+        self
+    }
+}
+
+#[async_trait]
+impl Lookup for MemoryLookup {
+    async fn get(
+        &self,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Arc<Value>>> {
+        Ok(self.0.get(&[group, plural, namespace, name].map(str::to_owned)).cloned())
+    }
+
+    async fn list(&self, group: &str, plural: &str, namespace: &str) -> Result<Vec<Arc<Value>>> {
+        let is_asked = |key: &[String; 4]| key[..2] == [group, plural] && ["", &key[2]].contains(&namespace);
+        Ok(self.0.iter().filter(|(key, _)| is_asked(key)).map(|(_, object)| Arc::clone(object)).collect())
+    }
+
+    fn suffix(&self) -> String {
+        "bcdfg".to_owned()
+    }
+}
+
+/// The checks of an [`Authorizer`].
+pub fn authorizer_checks() -> Suite<dyn Authorizer> {
+    suite![judge_agrees_with_authorize, anonymous_cannot_read_secrets]
+}
+
+async fn judge_agrees_with_authorize(authorizer: &dyn Authorizer) {
+    for user in [User::admin(), User::anonymous(), User::new("conformance", ["system:authenticated"])] {
+        let pods = Question::of_resource(&user, "create", ["", "pods", ""], "default", "");
+        for question in [pods, Question::of_path(&user, "get", "/healthz")] {
+            let is_allowed = authorizer.authorize(&question.attributes).await == Decision::Allow;
+            assert_eq!(authorizer.judge(&question).await.is_allowed(), is_allowed, "{question:?}");
+        }
+    }
+}
+
+async fn anonymous_cannot_read_secrets(authorizer: &dyn Authorizer) {
+    for verb in ["get", "list", "watch"] {
+        let question =
+            Question::of_resource(&User::anonymous(), verb, ["", "secrets", ""], "kube-system", "");
+        assert!(!authorizer.judge(&question).await.is_allowed(), "{question:?}");
+    }
+}
+
+/// A token authenticator to examine.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct TokenHarness {
+    /// The authenticator.
+    pub authenticator: Arc<dyn TokenAuthenticator>,
+    /// A token that it accepts.
+    pub token: String,
+    /// The audiences of the token. Default: none.
+    pub audiences: Vec<String>,
+}
+
+impl TokenHarness {
+    /// A harness with a valid token.
+    pub fn new(authenticator: Arc<dyn TokenAuthenticator>, token: impl Into<String>) -> Self {
+        Self { authenticator, token: token.into(), audiences: Vec::new() }
+    }
+}
+
+/// The checks of a [`TokenAuthenticator`].
+pub fn token_checks() -> Suite<TokenHarness> {
+    suite![a_valid_token_has_a_user, a_changed_token_is_refused_and_not_quoted]
+}
+
+async fn a_valid_token_has_a_user(harness: &TokenHarness) {
+    let owner = harness.authenticator.authenticate(&harness.token, &harness.audiences).await;
+    assert!(matches!(&owner, Ok(Some(owner)) if !owner.user.name.is_empty()), "{owner:?}");
+}
+
+async fn a_changed_token_is_refused_and_not_quoted(harness: &TokenHarness) {
+    for token in [String::new(), format!("{}x", harness.token), format!("x{}", harness.token)] {
+        match harness.authenticator.authenticate(&token, &harness.audiences).await {
+            Ok(owner) => assert_eq!(owner, None, "a changed token has no user"),
+            Err(error) => assert!(!error.to_string().contains(&harness.token), "an error quotes the token"),
+        }
+    }
+}
