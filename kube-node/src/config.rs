@@ -233,7 +233,7 @@ impl Config {
             return invalid("image_gc_low_percent, image_gc_high_percent: must rise and not exceed 100");
         }
         if self.container_log_max_files < 2 {
-            return invalid("container_log_max_files: must be 2 at least");
+            return invalid("container_log_max_files: must be at least 2");
         }
         for pattern in &self.allowed_unsafe_sysctls {
             check_pattern(pattern)

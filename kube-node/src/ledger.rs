@@ -70,7 +70,7 @@ impl Ledger {
 
     /// Notes pods as this kubelet's.
     pub(crate) async fn claim(&self, uids: Uids) -> Result<()> {
-        self.with("note the node's pods", move |folders| {
+        self.with("record the node's pods", move |folders| {
             make_private(&folders.own)?;
             folders
                 .notes(&uids)
@@ -82,8 +82,10 @@ impl Ledger {
 
     /// Forgets pods of which nothing is left.
     pub(crate) async fn release(&self, uids: Uids) -> Result<()> {
-        self.with("forget removed pods", move |folders| folders.notes(&uids).try_for_each(fs::remove_file))
-            .await
+        self.with("delete the records of removed pods", move |folders| {
+            folders.notes(&uids).try_for_each(fs::remove_file)
+        })
+        .await
     }
 
     /// Notes that the first audit has decided about what was there before.

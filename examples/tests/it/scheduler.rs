@@ -244,7 +244,7 @@ fn the_configuration_is_written_with_its_defaults() {
     let done = output(&flags);
     assert!(done.status.success(), "{}", stderr(&done));
     for note in [
-        "note: --profiling has no effect: there is no profiler over HTTP",
+        "note: --profiling has no effect: profiling endpoints are not served",
         "note: --logging-format has no effect",
         "note: the feature gate Other has no effect",
     ] {

@@ -45,7 +45,7 @@ pub(crate) fn put_aside(path: &Path, why: &dyn std::fmt::Display) -> io::Result<
         aside = beside(path, &format!(".damaged-{number}"));
     }
     fs::rename(path, &aside)?;
-    tracing::warn!(path = %path.display(), kept_as = %aside.display(), %why, "a damaged file was put aside");
+    tracing::warn!(path = %path.display(), kept_as = %aside.display(), %why, "moved a corrupt file aside");
     sync_parent(path)
 }
 

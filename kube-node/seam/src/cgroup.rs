@@ -50,6 +50,6 @@ impl FromStr for CgroupDriver {
 
     fn from_str(word: &str) -> Result<Self, Error> {
         let known = [Self::Cgroupfs, Self::Systemd].into_iter().find(|driver| driver.to_string() == word);
-        known.ok_or_else(|| Error::Invalid(format!("{word:?} is no cgroup driver: cgroupfs, systemd")))
+        known.ok_or_else(|| Error::Invalid(format!("{word:?} is not a cgroup driver: cgroupfs, systemd")))
     }
 }

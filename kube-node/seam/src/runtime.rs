@@ -64,7 +64,7 @@ pub trait Runtime: Send + Sync {
     /// keep what they were started with.
     async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
         let _ = (id, resources);
-        Err(Error::Unsupported("a change of a running container's resources"))
+        Err(Error::Unsupported("in-place resize of a running container"))
     }
 
     /// The same for what all containers of a sandbox have together ([`SandboxLinux::resources`](super::SandboxLinux::resources)). Runtimes that do not

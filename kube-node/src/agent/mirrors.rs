@@ -122,7 +122,10 @@ impl Mirrors {
     fn complain(&self, name: Name, error: &Error, node: &str, events: &Recorder) {
         let Error::Api(source) = error else { return };
         let kube::Error::Api(status) = &**source else { return };
-        let text = format!("static pod {}/{} runs and is not shown: {}", name.0, name.1, status.message);
+        let text = format!(
+            "failed to create the mirror pod of static pod {}/{}: {}",
+            name.0, name.1, status.message
+        );
         // The node itself is not found until it has registered.
         let no_namespace = status.code == 404 && status.message.starts_with("namespaces ");
         if !(no_namespace || matches!(status.code, 400 | 403 | 422))

@@ -282,7 +282,7 @@ impl Agent {
         loop {
             match self.runtime.info().await {
                 Ok(info) => return info.name,
-                Err(error) => tracing::debug!(%error, "waiting for the runtime"),
+                Err(error) => tracing::debug!(%error, "waiting for the container runtime"),
             }
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
@@ -383,7 +383,7 @@ impl Agent {
                 Ok(()) = stages.changed() => dispatcher.make_room(),
                 _ = audits.tick(), if listed => {
                     if let Err(error) = dispatcher.audit().await {
-                        tracing::warn!(%error, "cannot audit the runtime");
+                        tracing::warn!(%error, "orphaned pod cleanup failed");
                     }
                 }
             }

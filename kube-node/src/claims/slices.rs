@@ -73,7 +73,7 @@ async fn delete(client: &Client, fields: &str, is_wanted: impl Fn() -> bool) {
             Ok(_) => return,
             // An API server that does not know them has none.
             Err(kube::Error::Api(status)) if status.code == 404 => return,
-            Err(error) => tracing::debug!(fields, %error, "cannot delete ResourceSlices"),
+            Err(error) => tracing::debug!(fields, %error, "failed to delete ResourceSlices"),
         }
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(LONGEST);

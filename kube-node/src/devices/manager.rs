@@ -146,7 +146,7 @@ impl Devices {
         loop {
             match self.listen().await {
                 Ok(listener) => registration::serve(self, listener).await,
-                Err(error) => tracing::warn!(%error, "device plugins cannot register"),
+                Err(error) => tracing::warn!(%error, "failed to listen for device plugin registrations"),
             }
             // The disk may have been full.
             tokio::time::sleep(RETRY).await;
@@ -197,7 +197,7 @@ impl Devices {
     }
 
     pub(super) fn take(self: &Arc<Self>, resource: String, plugin: &Plugin, options: Options) {
-        tracing::info!(resource, "a device plugin has registered");
+        tracing::info!(resource, "device plugin registered");
         {
             let mut state = self.state.lock();
             let known = state.resources.entry(resource.clone()).or_default();
@@ -425,9 +425,9 @@ async fn follow(owner: Weak<Devices>, resource: String, registration: u64, plugi
                 update(Some(list));
             }
         }
-        Err(error) => tracing::warn!(resource, %error, "cannot list devices"),
+        Err(error) => tracing::warn!(resource, %error, "device plugin ListAndWatch failed"),
     }
-    tracing::info!(resource, "a device plugin has ended");
+    tracing::info!(resource, "device plugin disconnected");
     update(None);
 }
 

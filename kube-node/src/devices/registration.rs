@@ -43,7 +43,7 @@ pub(super) async fn serve(devices: &Arc<Devices>, listener: UnixListener) {
 
 async fn answer(devices: Arc<Devices>, request: http::Request<Incoming>) -> http::Response<Body> {
     if request.uri().path() != METHOD {
-        return Status::unimplemented("there is only Register").into_http();
+        return Status::unimplemented("only Register is implemented").into_http();
     }
     let register = move |register: Register| {
         let devices = Arc::clone(&devices);

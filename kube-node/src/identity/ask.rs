@@ -27,7 +27,8 @@ pub(super) async fn ask(
     let requests: Api<CertificateSigningRequest> = Api::all(client.clone());
     let name = requests.create(&PostParams::default(), &object).await?.name_any();
     let answered = tokio::time::timeout(config.patience, answer(&requests, &name)).await;
-    let pem = answered.map_err(|_| Error::Deadline(format!("nobody has answered the request {name}")))??;
+    let pem =
+        answered.map_err(|_| Error::Deadline(format!("waiting for CertificateSigningRequest {name}")))??;
     NodeCertificate::new(pem, key)
 }
 
@@ -44,10 +45,10 @@ async fn answer(requests: &Api<CertificateSigningRequest>, name: &str) -> Result
                 }
             }
             Err(kube::Error::Api(status)) if status.code < 500 => return Err(kube::Error::Api(status).into()),
-            Err(error) => tracing::debug!(%error, name, "cannot look at a certificate signing request"),
+            Err(error) => tracing::debug!(%error, name, "failed to get the CertificateSigningRequest"),
         }
         if asked.elapsed() >= QUIET && !std::mem::replace(&mut is_said, true) {
-            tracing::warn!("the certificate signing request {name} waits until somebody approves it");
+            tracing::warn!("CertificateSigningRequest {name} is waiting for approval");
         }
     }
 }
@@ -60,10 +61,10 @@ pub(super) fn verdict(request: &CertificateSigningRequest) -> Option<Result<Stri
     });
     if let Some(refusal) = refusal {
         let why = refusal.message.as_deref().or(refusal.reason.as_deref()).unwrap_or("no reason is given");
-        let text = format!("the request {} for a certificate was refused: {why}", request.name_any());
+        let text = format!("CertificateSigningRequest {} was refused: {why}", request.name_any());
         return Some(Err(Error::Failed(text)));
     }
     let certificate = status.certificate.as_ref().filter(|certificate| !certificate.0.is_empty())?;
     let text = String::from_utf8(certificate.0.clone());
-    Some(text.map_err(|_| Error::Invalid("not a certificate in PEM".to_owned())))
+    Some(text.map_err(|_| Error::Invalid("not a PEM certificate".to_owned())))
 }

@@ -33,7 +33,7 @@ impl NodeCertificate {
     /// [`Error::Invalid`] if there is no certificate.
     pub fn new(cert_pem: impl Into<String>, key_pem: impl Into<String>) -> Result<Self> {
         let (cert_pem, key_pem) = (cert_pem.into(), key_pem.into());
-        let invalid = || Error::Invalid("not a certificate in PEM".to_owned());
+        let invalid = || Error::Invalid("not a PEM certificate".to_owned());
         let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| invalid())?;
         let (_, certificate) = X509Certificate::from_der(&pem.contents).map_err(|_| invalid())?;
         let names = certificate.subject_alternative_name().ok().flatten();

@@ -19,21 +19,21 @@ const SIGNATURE: &str = "jws-kubeconfig-";
 #[non_exhaustive]
 pub enum DiscoveryError {
     /// The cluster does not know the token, or no longer.
-    #[error("the cluster knows no token {id:?}: it has expired, or was deleted, or is another cluster's")]
+    #[error("bootstrap token {id:?} not found: it has expired, was deleted, or belongs to another cluster")]
     #[non_exhaustive]
     UnknownToken {
         /// The token's id.
         id: String,
     },
     /// Somebody else has signed, or the secret is mistyped.
-    #[error("the token {id:?} has another secret in this cluster")]
+    #[error("bootstrap token {id:?} has a different secret in this cluster")]
     #[non_exhaustive]
     WrongSecret {
         /// The token's id.
         id: String,
     },
     /// The CA is not the one that was named.
-    #[error("the cluster's authority has the hash {found}, not {expected}")]
+    #[error("the cluster's CA has the hash {found}, not {expected}")]
     #[non_exhaustive]
     WrongAuthority {
         /// The hash that was given.
@@ -42,7 +42,7 @@ pub enum DiscoveryError {
         found: KeyHash,
     },
     /// What it publishes is not what newcomers need.
-    #[error("what the cluster publishes has no {0}")]
+    #[error("the cluster-info ConfigMap has no {0}")]
     Incomplete(&'static str),
 }
 
@@ -78,7 +78,7 @@ impl ClusterInfo {
     pub fn read(data: &BTreeMap<String, String>) -> Result<Self, DiscoveryError> {
         let missing = DiscoveryError::Incomplete;
         let text = data.get(KUBECONFIG).ok_or(missing("kubeconfig"))?;
-        let kubeconfig = Kubeconfig::from_yaml(text).map_err(|_| missing("kubeconfig that can be read"))?;
+        let kubeconfig = Kubeconfig::from_yaml(text).map_err(|_| missing("valid kubeconfig"))?;
         let cluster = kubeconfig.clusters.into_iter().find_map(|cluster| cluster.cluster);
         let cluster = cluster.ok_or(missing("cluster"))?;
         let ca = cluster.certificate_authority_data.and_then(|data| STANDARD.decode(data).ok());

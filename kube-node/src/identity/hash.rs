@@ -18,7 +18,7 @@ impl KeyHash {
     pub fn of_certificate(pem: &str) -> Result<Self> {
         let parsed = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok();
         let hash = parsed.and_then(|(_, pem)| Self::of_der(&pem.contents));
-        hash.ok_or_else(|| Error::Invalid("not a certificate in PEM".to_owned()))
+        hash.ok_or_else(|| Error::Invalid("not a PEM certificate".to_owned()))
     }
 
     pub(super) fn of_der(der: &[u8]) -> Option<Self> {

@@ -90,7 +90,7 @@ impl<T> Keeper<T> {
         let new = ask(client, self.purpose, &self.config).await?;
         let made = (self.make)(&new)?;
         self.write(&new)?;
-        tracing::info!(node = self.config.node_name, purpose = ?self.purpose, ends = %new.ends(), "a new certificate");
+        tracing::info!(node = self.config.node_name, purpose = ?self.purpose, ends = %new.ends(), "obtained a new certificate");
         self.used.send_replace(Some(made));
         self.certificate = Some(new);
         Ok(())

@@ -65,7 +65,7 @@ fn user(config: &IdentityConfig) -> String {
 /// A new private key, PEM, and the object that asks for its certificate.
 pub(super) fn request(purpose: Purpose, config: &IdentityConfig) -> Result<(String, Value)> {
     let invalid = |error: rcgen::Error| {
-        Error::Invalid(format!("no certificate can be asked for as {:?}: {error}", config.node_name))
+        Error::Invalid(format!("failed to create a certificate request for {:?}: {error}", config.node_name))
     };
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(invalid)?;
     let mut params = CertificateParams::default();

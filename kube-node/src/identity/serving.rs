@@ -56,11 +56,11 @@ impl ResolvesServerCert for Newest {
 }
 
 fn certified(new: &NodeCertificate) -> Result<Arc<CertifiedKey>> {
-    let invalid = |_| Error::Invalid("not a certificate in PEM with its key".to_owned());
+    let invalid = |_| Error::Invalid("not a PEM certificate with its private key".to_owned());
     let chain = CertificateDer::pem_slice_iter(new.cert_pem().as_bytes()).collect::<Result<Vec<_>, _>>();
     let key = PrivateKeyDer::from_pem_slice(new.key_pem().as_bytes()).map_err(invalid)?;
     let certified = CertifiedKey::from_der(chain.map_err(invalid)?, key, &default_provider());
-    let certified = certified
-        .map_err(|error| Error::Invalid(format!("a certificate that cannot be served with: {error}")))?;
+    let certified =
+        certified.map_err(|error| Error::Invalid(format!("invalid serving certificate: {error}")))?;
     Ok(Arc::new(certified))
 }

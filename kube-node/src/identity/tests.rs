@@ -83,12 +83,12 @@ fn security_32_a_cluster_is_believed_by_token_and_hash() {
         let error = verify(data, token, ca).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     };
-    check(&data, "ghijkl.0123456789abcdef", &ca, "knows no token \"ghijkl\"");
-    check(&data, "abcdef.0123456789abcdee", &ca, "another secret");
+    check(&data, "ghijkl.0123456789abcdef", &ca, "token \"ghijkl\" not found");
+    check(&data, "abcdef.0123456789abcdee", &ca, "different secret");
     check(&data, TOKEN, &other, &format!("has the hash {}", KeyHash::of_certificate(&ca).unwrap()));
     let mut changed = data.clone();
     changed.insert("kubeconfig".into(), data["kubeconfig"].replace("192.0.2.1", "192.0.2.9"));
-    check(&changed, TOKEN, &ca, "another secret");
+    check(&changed, TOKEN, &ca, "different secret");
     check(&BTreeMap::new(), TOKEN, &ca, "no kubeconfig");
     // A second authority comes through with the first one, and is not believed.
     let both = published(&ClusterInfo::new("https://192.0.2.1:6443", format!("{ca}{other}")), TOKEN);

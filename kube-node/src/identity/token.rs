@@ -64,7 +64,7 @@ impl FromStr for BootstrapToken {
         let parts = text.split_once('.').filter(|(id, secret)| is_word(id, ID) && is_word(secret, SECRET));
         let (id, secret) = parts.ok_or_else(|| {
             // What was typed may be nearly a token.
-            Error::Invalid("a token is 6 letters or digits, a dot and 16 more, all small".to_owned())
+            Error::Invalid("a bootstrap token is 6 lowercase letters or digits, a dot and 16 more".to_owned())
         })?;
         Ok(Self { id: id.to_owned(), secret: secret.to_owned() })
     }

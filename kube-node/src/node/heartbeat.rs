@@ -103,7 +103,7 @@ impl Heartbeat {
                     // Said once: a node may wait for an API server that it runs itself.
                     if trouble != error.to_string() {
                         trouble = error.to_string();
-                        tracing::warn!(node = name, %error, "cannot report the node's status");
+                        tracing::warn!(node = name, %error, "failed to update the node status");
                     }
                     told = None;
                 }
@@ -193,14 +193,14 @@ impl Heartbeat {
         }
         let root = self.config.root_dir.clone();
         let found = blocking(move || in_use(&root)).await;
-        found.inspect_err(|error| tracing::warn!(%error, "cannot see which volumes are in use")).ok()
+        found.inspect_err(|error| tracing::warn!(%error, "failed to list the volumes in use")).ok()
     }
 
     async fn keep_lease(&self) {
         let mut owner = None;
         loop {
             if let Err(error) = self.renew(&mut owner).await {
-                tracing::debug!(node = self.config.node_name, %error, "cannot renew the lease");
+                tracing::debug!(node = self.config.node_name, %error, "failed to renew the node lease");
                 tokio::time::sleep(self.config.lease_renew / 10).await;
                 continue;
             }
@@ -265,7 +265,7 @@ impl Heartbeat {
             {
                 let (name, params) = (&self.config.node_name, PatchParams::default());
                 if let Err(error) = self.nodes().patch_status(name, &params, &Patch::Merge(&patch)).await {
-                    tracing::warn!(%error, "cannot report extended resources");
+                    tracing::warn!(%error, "failed to report extended resources");
                 }
             }
         }

@@ -26,13 +26,13 @@ pub(super) async fn attend(socket: &Path, handlers: &Handlers, gone: &Cancellati
         match greet(socket, handlers, gone).await {
             Ok(None) => return,
             Ok(Some((handler, plugin))) => {
-                tracing::info!(name = plugin.name, "a plugin has registered");
+                tracing::info!(name = plugin.name, "plugin registered");
                 gone.cancelled().await;
-                tracing::info!(name = plugin.name, "a plugin has gone");
+                tracing::info!(name = plugin.name, "plugin deregistered");
                 return handler.remove(&plugin);
             }
             Err(error) => {
-                tracing::warn!(socket = %socket.display(), %error, "a plugin cannot register");
+                tracing::warn!(socket = %socket.display(), %error, "plugin registration failed");
             }
         }
         if gone.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {

@@ -59,7 +59,7 @@ impl Registry {
             let doing = format!("read {}", folder.display());
             match blocking(move || sockets(&folder).map_err(Error::io(doing))).await {
                 Ok(found) => self.take(found).await,
-                Err(error) => tracing::warn!(%error, "plugins cannot be found"),
+                Err(error) => tracing::warn!(%error, "failed to scan the plugin registration directory"),
             }
             let changed = async {
                 let told = match changes {

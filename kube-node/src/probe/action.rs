@@ -98,7 +98,7 @@ impl Target {
             None => match self.ip {
                 Some(IpAddr::V6(ip)) => Ok(format!("[{ip}]")),
                 Some(ip) => Ok(ip.to_string()),
-                None => Err(Error::Failed("the pod has no address".to_owned())),
+                None => Err(Error::Failed("the pod has no IP address".to_owned())),
             },
         }
     }

@@ -53,7 +53,7 @@ pub(crate) async fn serve<F>(
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
+                    tracing::warn!(%error, "failed to accept a connection");
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
             },

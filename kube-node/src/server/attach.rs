@@ -60,6 +60,6 @@ pub(super) async fn tell(log: &Path, to: &mpsc::Sender<Bytes>) {
     let (sent, ()) =
         futures::future::join(log::send(log, &query, std::future::ready(()), lines), pass_on).await;
     if let Err(error) = sent {
-        tracing::debug!(%error, "a container's log can't be told");
+        tracing::debug!(%error, "failed to send a container log to an attached client");
     }
 }

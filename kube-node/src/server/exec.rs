@@ -62,7 +62,7 @@ async fn serve(upgrade: OnUpgrade, streams: Option<streams::Expected>, process: 
     };
     match served {
         Ok(serving) => serving.await,
-        Err(error) => tracing::debug!(%error, "a session's connection broke before it began"),
+        Err(error) => tracing::debug!(%error, "streaming connection failed before it started"),
     }
 }
 

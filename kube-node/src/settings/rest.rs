@@ -6,69 +6,69 @@ use serde_json::{Value, json};
 const IDLE: &[(&str, &str)] = &[
     ("cgroupsPerQOS", CGROUPS),
     ("configMapAndSecretChangeDetectionStrategy", "ConfigMaps and Secrets are watched"),
-    ("containerLogMaxWorkers", "logs are rotated one after the other"),
+    ("containerLogMaxWorkers", "logs are rotated sequentially"),
     ("contentType", CLIENT),
     ("cpuManagerPolicyOptions", CPUS),
     ("cpuManagerReconcilePeriod", CPUS),
-    ("crashLoopBackOff", "containers that crash wait for 5 min at most"),
+    ("crashLoopBackOff", "CrashLoopBackOff is capped at 5 min"),
     ("enableContentionProfiling", PROFILING),
     ("enableDebugFlagsHandler", PROFILING),
     ("enableProfilingHandler", PROFILING),
     ("enableSystemLogQuery", "/logs serves files, not the journal"),
     ("eventBurst", CLIENT),
     ("eventRecordQPS", CLIENT),
-    ("evictionMinimumReclaim", "pods go one after the other, until there is enough"),
-    ("failSwapOn", "swap is no reason not to start, and no container gets any"),
-    ("featureGates", "there are no features to turn on or off"),
+    ("evictionMinimumReclaim", "pods are evicted one at a time until no threshold is met"),
+    ("failSwapOn", "the kubelet starts with swap enabled, and containers get no swap"),
+    ("featureGates", "there are no feature gates"),
     ("hairpinMode", NETWORK),
     ("healthzBindAddress", HEALTH),
     ("healthzPort", HEALTH),
-    ("httpCheckFrequency", "static pods come from a folder"),
-    ("imageMaximumGCAge", "unused images are removed when the disk fills"),
+    ("httpCheckFrequency", "static pods are read only from a directory"),
+    ("imageMaximumGCAge", "image garbage collection depends only on disk usage"),
     ("iptablesDropBit", NETWORK),
     ("iptablesMasqueradeBit", NETWORK),
-    ("kernelMemcgNotification", "memory is looked at as often as the node's status"),
+    ("kernelMemcgNotification", "memory is polled as often as the node status"),
     ("kubeAPIBurst", CLIENT),
     ("kubeAPIQPS", CLIENT),
     ("kubeletCgroups", PROCESS),
-    ("localStorageCapacityIsolation", "limits of local storage always hold"),
-    ("logging", "logs are lines of text on stderr, chosen by --v or RUST_LOG"),
+    ("localStorageCapacityIsolation", "ephemeral storage limits are always enforced"),
+    ("logging", "logs are plain text on stderr, filtered by --v or RUST_LOG"),
     ("makeIPTablesUtilChains", NETWORK),
     ("maxOpenFiles", PROCESS),
     ("maxParallelImagePulls", IMAGES),
-    ("memoryThrottlingFactor", "containers are not slowed down before they reach their limit"),
-    ("nodeStatusMaxImages", "the 50 largest images are told"),
-    ("podCIDR", "the node's object says it"),
+    ("memoryThrottlingFactor", "memory is not throttled below the limit"),
+    ("nodeStatusMaxImages", "the node status lists the 50 largest images"),
+    ("podCIDR", "the pod CIDR is read from the Node"),
     ("preloadedImagesVerificationAllowlist", IMAGES),
-    ("protectKernelDefaults", "the kernel's settings are left alone"),
-    ("readOnlyPort", "there is no unencrypted port"),
+    ("protectKernelDefaults", "kernel tunables are never changed"),
+    ("readOnlyPort", "there is no read-only port"),
     ("registryBurst", IMAGES),
     ("registryPullQPS", IMAGES),
-    ("runtimeRequestTimeout", "the runtime's client has deadlines of its own"),
+    ("runtimeRequestTimeout", "runtime requests have fixed timeouts"),
     ("serializeImagePulls", IMAGES),
-    ("showHiddenMetricsForVersion", "there is one set of metrics"),
-    ("staticPodURLHeader", "static pods come from a folder"),
-    ("streamingConnectionIdleTimeout", "sessions last as long as both sides want"),
+    ("showHiddenMetricsForVersion", "the set of metrics is fixed"),
+    ("staticPodURLHeader", "static pods are read only from a directory"),
+    ("streamingConnectionIdleTimeout", "streaming connections have no idle timeout"),
     ("systemCgroups", PROCESS),
     ("tlsCipherSuites", "TLS is 1.2 and 1.3 with rustls' ciphers"),
     ("topologyManagerPolicyOptions", CPUS),
     ("topologyManagerScope", CPUS),
-    ("tracing", "nothing is traced"),
-    ("volumePluginDir", "volumes are of CSI drivers, of the API or local"),
-    ("volumeStatsAggPeriod", "volumes are measured once a minute at most"),
+    ("tracing", "tracing is not supported"),
+    ("volumePluginDir", "only CSI, API-backed and local volumes are supported"),
+    ("volumeStatsAggPeriod", "volume stats are collected at most once a minute"),
 ];
 
-const CGROUPS: &str = "each pod has a cgroup below that of its class";
-const CLIENT: &str = "the client speaks JSON, and the server limits rates";
+const CGROUPS: &str = "QoS and pod cgroups are always created";
+const CLIENT: &str = "the client always uses JSON and leaves rate limiting to the API server";
 const CPUS: &str = "all pods share all CPUs";
-const HEALTH: &str = "/healthz is served on the agent's port";
+const HEALTH: &str = "/healthz is served on the kubelet's port";
 const IMAGES: &str = "images are pulled as soon as a pod needs them";
 pub(super) const AUTHENTICATION: &str = "there is no anonymous access, and a TokenReview is kept for 2 min";
 pub(super) const AUTHORIZATION: &str =
-    "only Webhook lets others than the API server in, and its answers are kept for 5 min";
-const NETWORK: &str = "the pod network and the service proxy see to it";
-const PROCESS: &str = "whoever starts the process decides that";
-const PROFILING: &str = "there is no profiler over HTTP";
+    "only Webhook admits clients other than the API server, and its responses are cached for 5 min";
+const NETWORK: &str = "it is handled by the pod network and kube-proxy";
+const PROCESS: &str = "set it in the service manager that starts the process";
+const PROFILING: &str = "profiling endpoints are not served";
 
 /// Why a field has no effect, if there is such a field and it has none.
 pub(super) fn reason(name: &str) -> Option<&'static str> {
@@ -90,32 +90,32 @@ pub(super) fn is_kept(name: &str) -> bool {
 /// The values that the kubelet can keep to, with the reason; `None` for other fields.
 fn kept(name: &str) -> Option<(Vec<Value>, &'static str)> {
     let (values, reason) = match name {
-        "cpuCFSQuota" => (json!([true]), "limits of CPU always hold"),
-        "cpuCFSQuotaPeriod" => (json!(["100ms"]), "the period of CPU limits is the kernel's"),
+        "cpuCFSQuota" => (json!([true]), "CPU limits are always enforced"),
+        "cpuCFSQuotaPeriod" => (json!(["100ms"]), "the CFS period is the kernel's default"),
         "cpuManagerPolicy" => (json!(["none"]), CPUS),
-        "enableControllerAttachDetach" => (json!([true]), "a controller attaches volumes"),
-        "enableDebuggingHandlers" => (json!([true]), "logs and commands are always served"),
-        "failCgroupV1" => (json!([false]), "both versions of cgroups do"),
+        "enableControllerAttachDetach" => {
+            (json!([true]), "volumes are attached by the attach/detach controller")
+        }
+        "enableDebuggingHandlers" => (json!([true]), "logs and exec are always served"),
+        "failCgroupV1" => (json!([false]), "cgroup v1 and v2 are both supported"),
         "imagePullCredentialsVerificationPolicy" => {
-            (json!(["NeverVerify"]), "whoever may run pods here may use the images that are here")
+            (json!(["NeverVerify"]), "any pod may use any image on the node")
         }
         "memoryManagerPolicy" => (json!(["None"]), "all pods share all memory"),
         "memorySwap" => (json!([{"swapBehavior": "NoSwap"}]), "containers get no swap"),
-        "registerNode" => (json!([true]), "an agent speaks for a node"),
+        "registerNode" => (json!([true]), "the kubelet always registers its Node"),
         "tlsMinVersion" => {
-            (json!(["VersionTLS10", "VersionTLS11", "VersionTLS12"]), "TLS 1.2 is always spoken")
+            (json!(["VersionTLS10", "VersionTLS11", "VersionTLS12"]), "TLS 1.2 is always enabled")
         }
         "topologyManagerPolicy" => (json!(["none", "best-effort"]), CPUS),
         "userNamespaces" => (json!([{"idsPerPod": 65536}]), "a pod has 65536 IDs"),
-        "kubeReservedCgroup" | "systemReservedCgroup" => {
-            (json!([]), "no limits are set for others than pods")
-        }
-        "podsPerCore" => (json!([]), "maxPods says how many there may be"),
+        "kubeReservedCgroup" | "systemReservedCgroup" => (json!([]), "limits are enforced only on pods"),
+        "podsPerCore" => (json!([]), "use maxPods"),
         "qosReserved" | "reservedMemory" | "reservedSystemCPUs" => {
-            (json!([]), "kubeReserved and systemReserved are kept back")
+            (json!([]), "only kubeReserved and systemReserved are reserved")
         }
-        "runOnce" => (json!([false]), "an agent goes on until it is ended"),
-        "staticPodURL" => (json!([]), "static pods come from a folder"),
+        "runOnce" => (json!([false]), "the kubelet runs until it is stopped"),
+        "staticPodURL" => (json!([]), "static pods are read only from a directory"),
         _ => return None,
     };
     Some((values.as_array().cloned().unwrap_or_default(), reason))

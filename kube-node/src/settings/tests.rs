@@ -113,7 +113,7 @@ fn what_cannot_be_kept_to_is_refused_by_name() {
         ("cpuCFSQuota: false", "cpuCFSQuota: false is not supported"),
         ("enforceNodeAllocatable: [pods, kube-reserved]", "enforceNodeAllocatable"),
         ("cgroupRoot: a", "cgroup_root"),
-        ("staticPodURL: http://x", "static pods come from a folder"),
+        ("staticPodURL: http://x", "static pods are read only from a directory"),
         ("registerNode: false", "registerNode"),
         ("syncFrequency: -1s", "syncFrequency must not be negative"),
         ("kubeReserved: {cpu: lots}", "kubeReserved: \"lots\" is not a quantity"),

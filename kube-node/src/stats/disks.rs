@@ -87,7 +87,7 @@ impl Disks {
     async fn wait(&mut self) {
         let Some(counting) = &mut self.counting else { return };
         let Ok(done) = tokio::time::timeout(PATIENCE, counting).await else {
-            tracing::warn!("counting the files of volumes takes long, and is told later");
+            tracing::warn!("volume usage collection is slow, reporting it later");
             return;
         };
         self.counting = None;

@@ -158,7 +158,7 @@ impl Wanted<'_> {
         };
         for name in volume.names().into_iter().flatten().flatten().filter(|name| is_old(name)) {
             if let Err(error) = volume.remove(&name) {
-                tracing::debug!(?name, %error, "cannot remove old files of a volume");
+                tracing::debug!(?name, %error, "failed to remove a volume's old files");
             }
         }
     }

@@ -145,7 +145,7 @@ impl Drivers {
         let (staged, used) = match (self.staged().await, self.used().await) {
             (Ok(staged), Ok(used)) => (staged, used),
             (Err(error), _) | (_, Err(error)) => {
-                tracing::warn!(%error, "cannot see which volumes are in use: all of them stay");
+                tracing::warn!(%error, "failed to list the volumes in use, skipping unstage");
                 return;
             }
         };
@@ -153,7 +153,7 @@ impl Drivers {
         let unstage = async |staged: Staged| {
             if let Err(error) = self.unstage(&staged).await {
                 let Note { driver_name, volume_handle } = &staged.note;
-                tracing::warn!(driver_name, volume_handle, %error, "cannot unstage a volume");
+                tracing::warn!(driver_name, volume_handle, %error, "failed to unstage a volume");
             }
         };
         stream::iter(unused).for_each_concurrent(PARALLEL, unstage).await;

@@ -36,7 +36,7 @@ impl Group {
     /// Gives a volume and everything in it to the group, but for what is mounted in it. What cannot be changed stays, as upstream.
     pub(super) fn give(self, volume: &Path) -> Result<()> {
         let given = Folder::open(volume).and_then(|top| self.walk(top));
-        given.map_err(Error::io(format!("give {} to group {}", volume.display(), self.id)))
+        given.map_err(Error::io(format!("chown {} to group {}", volume.display(), self.id)))
     }
 
     fn walk(self, top: Folder) -> io::Result<()> {
@@ -54,7 +54,7 @@ impl Group {
             };
             if let Some(below) = self.visit(folder, &name?)? {
                 if open.len() == DEEPEST {
-                    return Err(io::Error::other(format!("folders are nested more than {DEEPEST} deep")));
+                    return Err(io::Error::other(format!("directories are nested more than {DEEPEST} deep")));
                 }
                 let names = below.names()?;
                 open.push((below, names));

@@ -61,7 +61,7 @@ impl VolumeFolders {
         // Names with a dot in front are those of unfinished folders.
         match is_one && !name.starts_with('.') {
             true => Ok(self.dir.join(name)),
-            false => Err(Error::Invalid(format!("{name:?} is no name for a volume"))),
+            false => Err(Error::Invalid(format!("{name:?} is not a valid volume name"))),
         }
     }
 }

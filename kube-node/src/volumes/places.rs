@@ -29,7 +29,7 @@ pub(super) fn make_all<'a>(volumes: impl Iterator<Item = &'a HostVolume> + Clone
             let relative = path.strip_prefix(&outer.container_path).unwrap_or(path);
             let made = Folder::open(&outer.host_path).and_then(|volume| make(&volume, relative, *is_folder));
             if let Err(error) = made {
-                tracing::debug!(place = %path.display(), %error, "cannot make a mount point in a volume");
+                tracing::debug!(place = %path.display(), %error, "failed to create a mount point in a volume");
             }
         }
     }

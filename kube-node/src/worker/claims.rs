@@ -55,7 +55,5 @@ pub(super) async fn grant(
         return Ok(());
     }
     let names = config.cdi_devices.join(", ");
-    Err(Error::Invalid(format!(
-        "CDI devices {names}: the container runtime does not give them to containers"
-    )))
+    Err(Error::Invalid(format!("CDI devices {names}: not supported by the container runtime")))
 }

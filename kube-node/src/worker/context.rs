@@ -137,7 +137,7 @@ impl Context {
         match Api::<Node>::all(self.client.clone()).get_metadata(&self.config.node_name).await {
             Ok(node) => node.metadata.labels.unwrap_or_default(),
             Err(error) => {
-                tracing::warn!(%error, "cannot read the node's labels");
+                tracing::warn!(%error, "failed to get the node's labels");
                 crate::node::labels(&self.config)
             }
         }

@@ -77,7 +77,7 @@ impl Subject {
         if has_own_users(&self.pod) && self.mounted.users.is_none() {
             return Err(Error::Unavailable {
                 what: "user namespace",
-                reason: "the pod has no IDs yet".to_owned(),
+                reason: "the pod has no UID/GID range yet".to_owned(),
             });
         }
         let root = context.config.root_dir.to_string_lossy().into_owned();
@@ -162,7 +162,7 @@ pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
         }
         Action::RemoveContainer(id) => {
             if let Err(error) = metrics.operation("remove_container", runtime.remove_container(&id)).await {
-                tracing::debug!(%id, %error, "cannot remove a container");
+                tracing::debug!(%id, %error, "failed to remove a container");
             }
             Outcome::Removed(id)
         }

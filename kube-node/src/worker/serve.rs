@@ -24,7 +24,7 @@ pub(crate) async fn serve(
         pod = known;
         let next = Backoff::next(panics.as_ref(), context.clock.now());
         let (name, wait) = (pod_ref(&pod), next.delay.unsigned_abs());
-        tracing::error!(pod = %name, panic = in_words(&*panic), ?wait, "a pod's worker panicked and will be started again");
+        tracing::error!(pod = %name, panic = in_words(&*panic), ?wait, "pod worker panicked, restarting it");
         panics = Some(next);
         tokio::time::sleep(wait).await;
         if let Latest::Pod(now) = &latest.borrow().latest {
@@ -59,5 +59,5 @@ async fn attempt(
 /// What a panic says.
 fn in_words(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("without a word")
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no panic message")
 }

@@ -68,7 +68,8 @@ impl Account {
             return Ok(token.clone());
         }
         let made = self.request().await?.status;
-        let made = made.ok_or_else(|| kube::Error::Service("the server has made no token".into()))?;
+        let made = made
+            .ok_or_else(|| kube::Error::Service("the API server returned no service account token".into()))?;
         let left = made.expiration_timestamp.0.duration_since(jiff::Timestamp::now());
         let left = Duration::try_from(left).unwrap_or_default().max(SHORTEST);
         let mut token = HeaderValue::from_str(&format!("Bearer {}", made.token))

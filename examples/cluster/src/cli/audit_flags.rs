@@ -24,16 +24,16 @@ pub struct AuditFlags {
     /// The file that events are written to; `-` is standard output.
     #[arg(long, value_name = "FILE")]
     audit_log_path: Option<PathBuf>,
-    /// An event as a line of JSON (json) or a few words of it (legacy).
+    /// Audit log format: json (one JSON event per line) or legacy (one short text line).
     #[arg(long, default_value = "json", value_name = "FORMAT")]
     audit_log_format: LogFormat,
-    /// Days that old log files are kept; 0 for ever.
+    /// Days to retain old audit log files; 0 for no limit.
     #[arg(long, default_value_t = 0, value_name = "DAYS")]
     audit_log_maxage: u32,
-    /// How many old log files are kept; 0 for any number.
+    /// Number of old audit log files to retain; 0 for no limit.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     audit_log_maxbackup: usize,
-    /// Megabytes that a log file has at most; 0 for 100.
+    /// Size in megabytes at which the audit log is rotated; 0 for 100.
     #[arg(long, default_value_t = 0, value_name = "MEGABYTES")]
     audit_log_maxsize: u64,
     /// Compress old log files.
@@ -42,7 +42,7 @@ pub struct AuditFlags {
     /// A kubeconfig of the server that events are sent to.
     #[arg(long, value_name = "FILE")]
     audit_webhook_config_file: Option<PathBuf>,
-    /// The pause after the first attempt that failed.
+    /// The backoff before the first retry of a failed request.
     #[arg(
         long,
         alias = "audit-webhook-batch-initial-backoff",
@@ -61,34 +61,34 @@ macro_rules! delivery {
     ($name:ident, $kind:literal) => {
         #[derive(Debug, Args)]
         struct $name {
-            /// Whether answers wait until their events are handed on: batch, blocking or blocking-strict.
+            /// Whether responses wait for their audit events to be sent: batch, blocking or blocking-strict.
             #[arg(id = concat!("audit-", $kind, "-mode"), long = concat!("audit-", $kind, "-mode"), value_name = "MODE")]
             mode: Option<DeliveryMode>,
-            /// Events that may wait in batch mode.
+            /// The number of events buffered in batch mode.
             #[arg(id = concat!("audit-", $kind, "-batch-buffer-size"), long = concat!("audit-", $kind, "-batch-buffer-size"), value_name = "NUMBER")]
             buffer: Option<usize>,
-            /// Events in a batch.
+            /// The maximum number of events in a batch.
             #[arg(id = concat!("audit-", $kind, "-batch-max-size"), long = concat!("audit-", $kind, "-batch-max-size"), value_name = "NUMBER")]
             batch: Option<usize>,
             /// How long a batch waits for more events.
             #[arg(id = concat!("audit-", $kind, "-batch-max-wait"), long = concat!("audit-", $kind, "-batch-max-wait"), value_name = "DURATION")]
             wait: Option<SignedDuration>,
-            /// Whether batches are kept apart.
+            /// Whether batches are throttled.
             #[arg(id = concat!("audit-", $kind, "-batch-throttle-enable"), long = concat!("audit-", $kind, "-batch-throttle-enable"), value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
             throttle: Option<bool>,
-            /// Batches a second.
+            /// The maximum number of batches per second.
             #[arg(id = concat!("audit-", $kind, "-batch-throttle-qps"), long = concat!("audit-", $kind, "-batch-throttle-qps"), value_name = "NUMBER")]
             qps: Option<f64>,
-            /// Batches at once after a pause.
+            /// The maximum burst of batches.
             #[arg(id = concat!("audit-", $kind, "-batch-throttle-burst"), long = concat!("audit-", $kind, "-batch-throttle-burst"), value_name = "NUMBER")]
             burst: Option<u32>,
-            /// Whether large events lose the bodies of requests and answers.
+            /// Whether large events are truncated by dropping request and response bodies.
             #[arg(id = concat!("audit-", $kind, "-truncate-enabled"), long = concat!("audit-", $kind, "-truncate-enabled"))]
             truncate: bool,
-            /// Bytes of an event from which on it does.
+            /// The event size in bytes at which truncation starts.
             #[arg(id = concat!("audit-", $kind, "-truncate-max-event-size"), long = concat!("audit-", $kind, "-truncate-max-event-size"), default_value_t = 102_400, value_name = "BYTES")]
             event_bytes: usize,
-            /// Bytes of a batch.
+            /// The maximum batch size in bytes.
             #[arg(id = concat!("audit-", $kind, "-truncate-max-batch-size"), long = concat!("audit-", $kind, "-truncate-max-batch-size"), default_value_t = 10_485_760, value_name = "BYTES")]
             batch_bytes: usize,
         }

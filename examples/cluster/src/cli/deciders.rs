@@ -19,16 +19,16 @@ pub struct DeciderFlags {
     /// Authorizers, in order: Node, RBAC, ABAC, Webhook, AlwaysAllow, AlwaysDeny.
     #[arg(long, default_value = "Node,RBAC", value_delimiter = ',', value_name = "MODES")]
     authorization_mode: Vec<String>,
-    /// An AuthorizationConfiguration, instead of the other flags about this. It takes effect when it changes.
+    /// An AuthorizationConfiguration, instead of the other authorization flags. It is reloaded when it changes.
     #[arg(long, conflicts_with_all = ["authorization_mode", "authorization_webhook_config_file", "authorization_policy_file"], value_name = "FILE")]
     authorization_config: Option<PathBuf>,
-    /// What the mode ABAC allows, a Policy in each line.
+    /// The ABAC policy file, one Policy per line.
     #[arg(long, value_name = "FILE")]
     authorization_policy_file: Option<PathBuf>,
-    /// The server that the mode Webhook asks, as a kubeconfig.
+    /// The kubeconfig of the authorization webhook.
     #[arg(long, value_name = "FILE")]
     authorization_webhook_config_file: Option<PathBuf>,
-    /// The version of SubjectAccessReview that it gets.
+    /// The SubjectAccessReview version sent to the webhook.
     #[arg(long, default_value = "v1beta1", value_name = "VERSION")]
     authorization_webhook_version: ReviewVersion,
     /// How long the webhook's authorized responses are cached.

@@ -11,10 +11,10 @@ use crate::cli::Failure;
 /// Which objects are encrypted in the store.
 #[derive(Args, Clone, Debug, Default)]
 pub struct EncryptionFlags {
-    /// An EncryptionConfiguration: which objects are encrypted in the store, and how.
+    /// An EncryptionConfiguration: which resources are encrypted at rest, and how.
     #[arg(long, value_name = "FILE")]
     pub(crate) encryption_provider_config: Option<PathBuf>,
-    /// Whether that file is looked at every minute, and takes effect when it changes.
+    /// Whether the EncryptionConfiguration is checked every minute and reloaded when it changes.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encryption_provider_config_automatic_reload: Option<bool>,
     /// Start although some objects cannot be decrypted, to delete them when their key is lost.

@@ -20,19 +20,19 @@ const PREFIX: &str = "/registry";
 /// How an etcd cluster is used, wherever it is.
 #[derive(Args, Clone, Debug)]
 pub struct EtcdFlags {
-    /// The CA of etcd's certificates, PEM [default: the machine's].
+    /// The CA that verifies etcd's certificates, PEM [default: the system's CAs].
     #[arg(long, value_name = "FILE")]
     etcd_cafile: Option<PathBuf>,
-    /// The certificate shown to etcd, PEM.
+    /// The client certificate for etcd, PEM.
     #[arg(long, requires = "etcd_keyfile", value_name = "FILE")]
     etcd_certfile: Option<PathBuf>,
-    /// Its private key.
+    /// The private key for --etcd-certfile.
     #[arg(long, requires = "etcd_certfile", value_name = "FILE")]
     etcd_keyfile: Option<PathBuf>,
-    /// What all keys in etcd begin with, so that several clusters can share one; objects lie below PREFIX/registry then.
+    /// The prefix of all keys in etcd, so that several clusters can share one; objects are stored under PREFIX/registry.
     #[arg(long, default_value = PREFIX, value_name = "PREFIX")]
     etcd_prefix: String,
-    /// How often etcd is compacted; 0s leaves that to others.
+    /// The interval between etcd compactions; 0s disables compaction by this server.
     #[arg(long, default_value = "5m", value_name = "DURATION")]
     etcd_compaction_interval: SignedDuration,
 }
@@ -62,7 +62,7 @@ impl EtcdFlags {
         let store = loop {
             match EtcdStore::open(config.clone()).await {
                 Err(error) if Instant::now() < end => {
-                    tracing::warn!(%error, "the store does not answer yet");
+                    tracing::warn!(%error, "waiting for etcd");
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
                 opened => break opened?,

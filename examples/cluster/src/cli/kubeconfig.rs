@@ -62,7 +62,7 @@ impl Lock {
     fn take(path: &Path) -> Result<Self, Failure> {
         let lock = beside(path, ".lock");
         if fs::metadata(&lock).and_then(|lock| lock.modified()).is_ok_and(is_stale) {
-            tracing::warn!(lock = %lock.display(), "removing the lock of a program that died");
+            tracing::warn!(lock = %lock.display(), "removing a stale kubeconfig lock");
             let _ = fs::remove_file(&lock);
         }
         match File::options().write(true).create_new(true).open(&lock) {

@@ -105,7 +105,7 @@ pub fn raise_open_files() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::debug!(%error, "raising the number of open files");
+        tracing::debug!(%error, "raising the open file limit");
     }
 }
 

@@ -8,7 +8,7 @@ use kube_api::kinds::Kinds;
 /// # Errors
 /// The field errors, in the API server's words.
 pub fn validate(pod: &Pod) -> Result<(), String> {
-    let kind = Kinds::builtin().find("", "v1", "pods").ok_or("pods are no built-in kind")?;
+    let kind = Kinds::builtin().find("", "v1", "pods").ok_or("Pod is not a built-in kind")?;
     let mut object = serde_json::to_value(pod).map_err(|error| error.to_string())?;
     kind.default(&mut object);
     kind.prepare_create(&mut object);

@@ -194,7 +194,7 @@ async fn until_allowed(admin: &Client, user: &str, verb: &str, resource: &str) -
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    Err(format!("the API server does not let {user} {verb} {resource}").into())
+    Err(format!("{user} has no permission to {verb} {resource}").into())
 }
 
 fn all<K: Resource<DynamicType = ()>>(client: &Client) -> Api<DynamicObject> {

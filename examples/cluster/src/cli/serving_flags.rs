@@ -21,17 +21,17 @@ pub use ignored::IGNORED;
 /// The flags of a component that serves nothing else.
 #[derive(Args, Debug)]
 pub struct ServingFlags {
-    /// The address to serve /healthz, /livez, /readyz, /metrics and what else there is on. Without --authorization-kubeconfig they ask nobody
-    /// for credentials, hence not all addresses.
+    /// The address to serve /healthz, /livez, /readyz, /metrics and the other endpoints on. Without --authorization-kubeconfig
+    /// they are unauthenticated, so the default is not all addresses.
     #[arg(long, default_value = "127.0.0.1", value_name = "IP")]
     bind_address: IpAddr,
-    /// The port to serve them on over HTTPS; 0 turns it off [default: upstream's, if it is free].
+    /// The HTTPS port; 0 disables it [default: upstream's, if it is free].
     #[arg(long, value_name = "PORT")]
     secure_port: Option<u16>,
-    /// The serving certificate, PEM [default: one made for this run].
+    /// The serving certificate, PEM [default: generated at startup].
     #[arg(long, value_name = "FILE", requires = "tls_private_key_file")]
     tls_cert_file: Option<PathBuf>,
-    /// Its private key, PEM.
+    /// The private key for --tls-cert-file, PEM.
     #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
     tls_private_key_file: Option<PathBuf>,
     #[command(flatten)]
@@ -60,7 +60,7 @@ async fn told(client: &Client) -> Option<String> {
             Ok(map) => return map.data?.remove("client-ca-file"),
             Err(kube::Error::Service(_)) if since.elapsed() < PATIENCE => tokio::time::sleep(PAUSE).await,
             Err(error) => {
-                tracing::warn!(%error, "callers of /metrics have to show tokens");
+                tracing::warn!(%error, "failed to get the client CA: /metrics accepts only tokens");
                 return None;
             }
         }

@@ -80,7 +80,7 @@ pub fn make_private(dir: &Path) -> Result<(), Failure> {
     }
     let (dir, other) = (dir.display(), entries.first().map_or("", String::as_str));
     Err(format!(
-        "{dir} is open to other users and holds what is not a cluster's ({other}): name a folder of its own, or close this one with chmod 700"
+        "{dir} is accessible to other users and contains an unrelated file ({other}): use a dedicated directory, or chmod 700 this one"
     )
     .into())
 }

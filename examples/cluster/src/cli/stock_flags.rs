@@ -20,7 +20,7 @@ const LOGS: [&str; 7] = [
 ];
 
 fn with_logs(ignored: &[Ignored]) -> impl Iterator<Item = Ignored> {
-    let logs = LOGS.map(|name| (name, "logs are lines of text on stderr, chosen by --v or RUST_LOG"));
+    let logs = LOGS.map(|name| (name, "logs are plain text on stderr, filtered by --v or RUST_LOG"));
     ignored.iter().copied().chain(logs)
 }
 

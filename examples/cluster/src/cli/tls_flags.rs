@@ -8,7 +8,7 @@ const VERSIONS: [&str; 4] = ["VersionTLS10", "VersionTLS11", "VersionTLS12", "Ve
 /// The flags.
 #[derive(clap::Args, Debug)]
 pub struct TlsFlags {
-    /// The oldest version of TLS that clients may use.
+    /// The minimum TLS version.
     #[arg(long, default_value = "VersionTLS12", value_parser = VERSIONS, value_name = "VERSION")]
     tls_min_version: String,
     /// The cipher suites that clients of TLS 1.2 may use [default: all that are safe].

@@ -17,40 +17,40 @@ use crate::cli::{Failure, deciders};
 /// The flags about tokens and about those who have none.
 #[derive(Debug, Args)]
 pub struct UserFlags {
-    /// The issuer that service account tokens name; further ones are accepted.
+    /// The issuer of service account tokens; additional issuers are accepted.
     #[arg(long, default_value = "https://kubernetes.default.svc.cluster.local", value_name = "URL")]
     service_account_issuer: Vec<String>,
     /// Keys that service account tokens may be signed with, PEM [default: the signing key].
     #[arg(long, value_name = "FILE")]
     service_account_key_file: Vec<PathBuf>,
-    /// Where others find these keys [default: this server].
+    /// The JWKS URI in the discovery document [default: this server].
     #[arg(long, value_name = "URL")]
     service_account_jwks_uri: Option<String>,
-    /// The longest that a service account token lives, from 1h.
+    /// The maximum lifetime of a service account token, at least 1h.
     #[arg(long, value_name = "TIME")]
     service_account_max_token_expiration: Option<SignedDuration>,
-    /// Whether tokens that pods get unasked live for a year.
+    /// Whether the expiration of automatically mounted service account tokens is extended to a year.
     #[arg(long, default_value_t = true, num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set, value_name = "BOOL")]
     service_account_extend_token_expiration: bool,
     /// Accepted token audiences [default: the issuers].
     #[arg(long, value_delimiter = ',', value_name = "AUDIENCES")]
     api_audiences: Vec<String>,
-    /// Whether requests without credentials are let in, as system:anonymous [default: true].
+    /// Whether anonymous requests are allowed, as system:anonymous [default: true].
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     anonymous_auth: Option<bool>,
-    /// Whether new nodes may show the tokens in Secrets of the type bootstrap.kubernetes.io/token.
+    /// Enable authentication with bootstrap tokens, from Secrets of type bootstrap.kubernetes.io/token.
     #[arg(long, default_value_t = false, num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set, value_name = "BOOL")]
     enable_bootstrap_token_auth: bool,
-    /// Tokens and their users, as lines of token,user,uid,"group,…".
+    /// The static token file, with lines of token,user,uid,"group,…".
     #[arg(long, value_name = "FILE")]
     token_auth_file: Option<PathBuf>,
-    /// An AuthenticationConfiguration: providers of users, and who may come without credentials. Providers take effect when it changes.
+    /// An AuthenticationConfiguration: JWT authenticators and anonymous access. Authenticators are reloaded when it changes.
     #[arg(long, conflicts_with = "oidc_issuer_url", value_name = "FILE")]
     authentication_config: Option<PathBuf>,
     /// The kubeconfig of the token authentication webhook.
     #[arg(long, value_name = "FILE")]
     authentication_token_webhook_config_file: Option<PathBuf>,
-    /// The version of TokenReview that it gets.
+    /// The TokenReview version sent to the webhook.
     #[arg(long, default_value = "v1beta1", value_name = "VERSION")]
     authentication_token_webhook_version: ReviewVersion,
     /// How long the webhook's responses are cached.
@@ -63,28 +63,28 @@ pub struct UserFlags {
 /// The flags `--oidc-…`: one OpenID Connect provider.
 #[derive(Debug, Args)]
 struct OidcFlags {
-    /// An OpenID Connect provider whose users are recognized.
+    /// The URL of the OpenID Connect issuer.
     #[arg(long, requires = "oidc_client_id", value_name = "URL")]
     oidc_issuer_url: Option<String>,
-    /// The audience that its tokens must have.
+    /// The client ID, which ID tokens must have as their audience.
     #[arg(long, requires = "oidc_issuer_url", value_name = "ID")]
     oidc_client_id: Option<String>,
-    /// Its CAs, PEM [default: the machine's].
+    /// The CAs of the OpenID Connect issuer, PEM [default: the system's CAs].
     #[arg(long, requires = "oidc_issuer_url", value_name = "FILE")]
     oidc_ca_file: Option<PathBuf>,
     /// The claim with the user's name.
     #[arg(long, default_value = "sub", value_name = "CLAIM")]
     oidc_username_claim: String,
-    /// What is put before the name; - for nothing [default: the URL, unless the name is an address].
+    /// The prefix of usernames; - for none [default: the issuer URL, unless the claim is email].
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     oidc_username_prefix: String,
     /// The claim with the user's groups.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "CLAIM")]
     oidc_groups_claim: String,
-    /// What is put before each group.
+    /// The prefix of group names.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     oidc_groups_prefix: String,
-    /// The algorithms that tokens may be signed by.
+    /// The allowed signing algorithms.
     #[arg(long, default_value = "RS256", value_delimiter = ',', value_name = "NAMES")]
     oidc_signing_algs: Vec<String>,
     /// A claim that must have a value, as claim=value.
@@ -123,7 +123,7 @@ impl UserFlags {
         if self.anonymous_auth == Some(false) {
             authentication.anonymous = Anonymous::Nowhere;
         } else if deciders::has(steps, AuthorizationMode::AlwaysAllow) {
-            tracing::warn!("with the mode AlwaysAllow nobody is let in without credentials");
+            tracing::warn!("anonymous authentication is disabled with the AlwaysAllow authorizer");
             authentication.anonymous = Anonymous::Nowhere;
         }
         if let Some(path) = &self.token_auth_file {

@@ -169,5 +169,5 @@ fn a_folder_of_etcds_is_refused() {
         .output()
         .unwrap();
     let told = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert!(!output.status.success() && told.contains("is a folder of etcd's"), "{told}");
+    assert!(!output.status.success() && told.contains("is an etcd data directory"), "{told}");
 }

@@ -75,7 +75,7 @@ fn read(folders: &[PathBuf]) -> (Vec<Source>, Vec<String>) {
             match document(&path) {
                 Ok(document) => sources.push(Source { folder, path, document }),
                 Err(error) => {
-                    tracing::warn!(path = %path.display(), error, "cannot read a CDI specification");
+                    tracing::warn!(path = %path.display(), error, "failed to read a CDI spec");
                     troubles.push(format!("{}: {error}", path.display()));
                 }
             }

@@ -16,7 +16,7 @@ const LOADED: &str = "/sys/kernel/security/apparmor/profiles";
 
 /// Loads this version's default profile, and says whether containers can have profiles on this machine. Blocks.
 pub(super) fn prepare() -> bool {
-    let warn = |error: &io::Error| tracing::warn!(%error, "AppArmor is enabled and unusable: containers run without it, and those that ask for it are refused");
+    let warn = |error: &io::Error| tracing::warn!(%error, "AppArmor is enabled but unusable: containers run unconfined, and those that request a profile are rejected");
     kernel::has_apparmor() && load().inspect_err(warn).is_ok()
 }
 

@@ -105,7 +105,7 @@ impl EmbeddedRuntime {
         if self.inner.wait_for_end(id, KILL_LIMIT).await {
             return Ok(());
         }
-        Err(Error::Deadline(format!("container {id} was killed and has not ended")))
+        Err(Error::Deadline(format!("container {id} was killed but has not exited")))
     }
 
     async fn signal(&self, record: &ContainerRecord, signal: i32) -> Result<()> {
@@ -208,7 +208,7 @@ impl Inner {
         if let Some(other) = state.containers.values().find(same) {
             let ContainerConfig { name, attempt, .. } = &record.config;
             return Err(Error::Conflict(format!(
-                "container {name:?} attempt {attempt} exists as {}",
+                "container {name:?} attempt {attempt} already exists as {}",
                 other.id
             )));
         }

@@ -66,12 +66,12 @@ impl EmbeddedRuntime {
         };
         for id in sandboxes {
             if let Err(error) = self.delete_sandbox(&id).await {
-                tracing::error!(sandbox = id, %error, "a sandbox without a record was not ended");
+                tracing::error!(sandbox = id, %error, "failed to stop a sandbox without a state record");
             }
         }
         for id in containers {
             if let Err(error) = self.delete_container(&id).await {
-                tracing::error!(container = id, %error, "a container without a record was not ended");
+                tracing::error!(container = id, %error, "failed to stop a container without a state record");
             }
         }
     }

@@ -236,7 +236,7 @@ impl Layout {
                 let id = entry.file_name().to_string_lossy().into_owned();
                 let record = self.read(&id, &entry.path().join(file))?;
                 if record.is_none() {
-                    tracing::error!(id, file, "there is no record; what runs of it is ended");
+                    tracing::error!(id, file, "state record is missing, stopping its processes");
                 }
                 found.push((id, record));
             }
@@ -258,7 +258,7 @@ impl Layout {
         let aside = self.damaged().join(format!("{id}.{name}"));
         private_folder(&self.damaged())?;
         fs::rename(path, &aside)?;
-        tracing::error!(path = %path.display(), aside = %aside.display(), %error, "a record is damaged and was put aside");
+        tracing::error!(path = %path.display(), aside = %aside.display(), %error, "moved a corrupt state record aside");
         Ok(None)
     }
 }

@@ -86,7 +86,7 @@ impl EmbeddedRuntime {
             private_folder(&folder).map_err(Error::io(format!("create {}", folder.display())))?;
         }
         let images = ImageStore::open(&config.data_dir).await?;
-        let hierarchies = Hierarchies::detect().map_err(Error::io("look for cgroups"))?;
+        let hierarchies = Hierarchies::detect().map_err(Error::io("detect cgroup hierarchies"))?;
         let inner = Inner {
             layout,
             images,

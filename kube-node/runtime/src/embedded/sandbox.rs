@@ -57,7 +57,7 @@ impl EmbeddedRuntime {
             }
             Err(error) => {
                 if let Err(left) = self.delete_sandbox(&id).await {
-                    tracing::warn!(sandbox = id, error = %left, "failed sandbox not removed");
+                    tracing::warn!(sandbox = id, error = %left, "failed to clean up a failed sandbox");
                 }
                 Err(error)
             }
@@ -72,7 +72,7 @@ impl EmbeddedRuntime {
             .create(&record.cgroup)
             .map_err(Error::io(format!("create cgroup {}", record.cgroup)))?;
         let limits = limits(&linux.resources);
-        inner.hierarchies.limit(&record.cgroup, &limits).map_err(Error::io("limit the pod's cgroup"))?;
+        inner.hierarchies.limit(&record.cgroup, &limits).map_err(Error::io("set the pod's cgroup limits"))?;
         if linux.namespaces.ipc != NamespaceMode::Node {
             mount_shm(&inner.layout.shm(&record.id), linux.user_namespace)
                 .map_err(Error::io("mount the pod's shared memory"))?;
@@ -96,7 +96,7 @@ impl EmbeddedRuntime {
         let was_ready = sandbox.record.ready;
         // On a full disk too: pods that end make room, and a restart finds the supervisor gone.
         if let Err(error) = inner.update_sandbox(id, |record| record.ready = false) {
-            tracing::warn!(sandbox = id, %error, "the end of a sandbox was not saved");
+            tracing::warn!(sandbox = id, %error, "failed to save the stopped sandbox's state");
         }
         match tokio::time::timeout(SHUTDOWN, sandbox.shim.call(&Request::Shutdown)).await {
             Ok(Ok(()) | Err(Error::Unavailable { .. })) => {}
@@ -225,7 +225,7 @@ impl Inner {
             self.hierarchies.kill(&group);
             match self.hierarchies.remove(&group) {
                 Ok(()) => return,
-                Err(error) if attempt == 49 => tracing::warn!(group, %error, "cgroup not removed"),
+                Err(error) if attempt == 49 => tracing::warn!(group, %error, "failed to remove a cgroup"),
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }
@@ -249,7 +249,7 @@ fn check(config: &SandboxConfig) -> Result<()> {
     let Namespaces { network, pid, ipc } = &linux.namespaces;
     if linux.user_namespace.is_some() && [network, pid, ipc].contains(&&NamespaceMode::Node) {
         return Err(Error::Invalid(
-            "a pod with a user namespace cannot use the host's network, processes or IPC".to_owned(),
+            "a pod with a user namespace cannot use hostNetwork, hostPID or hostIPC".to_owned(),
         ));
     }
     let is_own = |name: &&String| match SysctlScope::of(name) {

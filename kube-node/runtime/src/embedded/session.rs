@@ -29,7 +29,10 @@ pub(super) fn session(stream: ShimStream, request: &ExecRequest) -> ExecSession 
     tokio::spawn(receive(stream, our_stdout, our_stderr, send_exit));
     let exit = exit.map(|exit: std::result::Result<Exit, _>| match exit {
         Ok(exit) => Ok(exit.code),
-        Err(_) => Err(Error::Unavailable { what: "pod supervisor", reason: "the session broke".to_owned() }),
+        Err(_) => Err(Error::Unavailable {
+            what: "pod supervisor",
+            reason: "the streaming session was interrupted".to_owned(),
+        }),
     });
     ExecSession { stdin, stdout, stderr, resize, exit: exit.boxed() }
 }

@@ -15,7 +15,7 @@ impl EmbeddedRuntime {
             return;
         }
         if let Err(error) = self.follow(id).await {
-            tracing::warn!(sandbox = id, %error, "supervisor is gone");
+            tracing::warn!(sandbox = id, %error, "pod supervisor exited");
             self.inner.abandon(id);
         }
     }
@@ -66,7 +66,7 @@ impl Inner {
                     tracing::warn!(
                         sandbox,
                         container = id,
-                        "supervisor runs an unknown container; it is killed"
+                        "pod supervisor runs an unknown container, killing it"
                     );
                     self.kill_stray(sandbox, id);
                 }
@@ -79,7 +79,7 @@ impl Inner {
                     container.pid = Some(*pid);
                 });
                 if let Err(error) = noted {
-                    tracing::warn!(sandbox, container = id, %error, "start not saved");
+                    tracing::warn!(sandbox, container = id, %error, "failed to save the container's start");
                 }
             }
             if let Some(exit) = exit {
@@ -101,13 +101,13 @@ impl Inner {
             Ok(Some(report)) => self.absorb(id, &report),
             // Nobody knows how its containers ended, then.
             Ok(None) => {}
-            Err(error) => tracing::warn!(sandbox = id, %error, "what the supervisor noted cannot be read"),
+            Err(error) => tracing::warn!(sandbox = id, %error, "failed to read the pod supervisor's state"),
         }
         self.end_all(id);
         if sandbox.record.ready
             && let Err(error) = self.update_sandbox(id, |record| record.ready = false)
         {
-            tracing::warn!(sandbox = id, %error, "sandbox not saved");
+            tracing::warn!(sandbox = id, %error, "failed to save the sandbox state");
         }
         self.publish(
             &sandbox.record.config.pod.uid,

@@ -82,7 +82,7 @@ impl ConfigFile {
             .iter()
             .find(|id| !id.starts_with("sha256:") || !super::registry::is_digest(id))
         {
-            Some(id) => Err(serde::de::Error::custom(format!("diff id {id:?} is no SHA-256 digest"))),
+            Some(id) => Err(serde::de::Error::custom(format!("diff id {id:?} is not a SHA-256 digest"))),
             None => Ok(file),
         }
     }

@@ -53,7 +53,7 @@ impl ImageStore {
     ) -> Result<Vec<Image>> {
         let failed = || Error::io(format!("import {}: not an image archive", origin.display()));
         let scratch =
-            Scratch::create(self.tmp("import")).map_err(Error::io("create a folder for the archive"))?;
+            Scratch::create(self.tmp("import")).map_err(Error::io("create a directory for the archive"))?;
         let (scratch, extracted) = blocking(move || {
             let extracted = extract(archive, scratch.path());
             Ok((scratch, extracted))

@@ -99,7 +99,7 @@ impl Index {
         let is_there = |layer: &String| layers.join(ImageStore::layer_name(layer)).is_dir();
         let lost = |image: &mut Image| !image.layers.iter().all(is_there);
         for image in self.images.extract_if(.., lost) {
-            tracing::warn!(id = image.id, names = ?image.tags, "an image without all of its layers was forgotten");
+            tracing::warn!(id = image.id, names = ?image.tags, "dropped an image with missing layers");
             // Files that have not changed are not read again.
             self.sources.clear();
         }
@@ -120,7 +120,7 @@ impl Index {
         let written =
             std::fs::create_dir_all(dir.join(RECORDS)).and_then(|()| self.images.iter().try_for_each(write));
         if let Err(error) = written {
-            tracing::warn!(%error, "an image's record was not written");
+            tracing::warn!(%error, "failed to write an image record");
         }
         for gone in before.images.iter().filter(|image| self.images.iter().all(|other| other.id != image.id))
         {

@@ -126,7 +126,7 @@ fn read_verified(folder: &Path, digest: &str) -> io::Result<Vec<u8>> {
     let bytes = read_bounded(&blob(folder, digest)?)?;
     match digest_text(&Sha256::digest(&bytes)) == digest {
         true => Ok(bytes),
-        false => Err(invalid(format!("{digest} has other content"))),
+        false => Err(invalid(format!("{digest}: digest mismatch"))),
     }
 }
 
@@ -144,7 +144,7 @@ fn inside(folder: &Path, path: &Path) -> io::Result<PathBuf> {
         .map_err(|error| invalid(format!("{}: {error}", path.display())))?;
     match full.starts_with(fs::canonicalize(folder)?) && full.is_file() {
         true => Ok(full),
-        false => Err(invalid(format!("{}: leads out of the image", path.display()))),
+        false => Err(invalid(format!("{}: path escapes the image", path.display()))),
     }
 }
 

@@ -69,7 +69,7 @@ fn stage(archive: impl Read + Send, path: PathBuf, diff_id: &str) -> io::Result<
     let scratch = Scratch::create(path)?;
     let error = match layer::extract(archive, scratch.path()) {
         Ok(extracted) if extracted.diff_id == diff_id => return Ok(Staged(scratch, extracted)),
-        Ok(_) => io::Error::new(io::ErrorKind::InvalidData, "it has other content"),
+        Ok(_) => io::Error::new(io::ErrorKind::InvalidData, "digest mismatch"),
         Err(error) => error,
     };
     scratch.remove();

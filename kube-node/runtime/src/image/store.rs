@@ -66,7 +66,7 @@ impl ImageStore {
         let store = blocking(move || Self::restore(dir)).await?;
         match ImportFolder::claim(data) {
             Ok(folder) => folder.import_once(&store).await,
-            Err(error) => tracing::debug!(%error, "images are not imported at once"),
+            Err(error) => tracing::debug!(%error, "skipped the image import at startup"),
         }
         Ok(store)
     }
@@ -249,7 +249,7 @@ impl ImageStore {
         let mut index = before.clone();
         change(&mut index);
         let saved = if index == before { Ok(()) } else { index.save(&self.shared.dir, &before) };
-        saved.map_err(Error::io("write the list of images"))?;
+        saved.map_err(Error::io("write the image index"))?;
         *self.shared.index.lock() = index;
         self.shared.imports.send_modify(|_| {});
         Ok(())

@@ -45,7 +45,9 @@ impl Leases {
             // One that cannot be read must not keep the others from their addresses.
             match files::read_json(&path) {
                 Ok(lease) => taken.extend(lease.map(|lease| (address, lease))),
-                Err(error) => tracing::warn!(path = %path.display(), %error, "an address lease was not read"),
+                Err(error) => {
+                    tracing::warn!(path = %path.display(), %error, "failed to read an IP address lease")
+                }
             }
         }
         let last = taken.keys().last().copied().map_or(0, u32::from);

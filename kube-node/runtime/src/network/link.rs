@@ -197,7 +197,7 @@ impl Host {
     pub(super) fn forget(&self, range: Ipv4Net) -> Result<()> {
         let unreachable = Message::DelRoute(route(range, RouteType::Unreachable, RouteScope::Universe));
         let removed = self.routes()?.execute_unless((0, unreachable), &[rustix::io::Errno::SRCH]);
-        removed.map_err(Error::io("remove the range's route"))
+        removed.map_err(Error::io("remove the pod CIDR's route"))
     }
 
     pub(super) fn has(&self, interface: &str) -> Result<bool> {
@@ -233,10 +233,10 @@ impl Host {
     pub(super) fn plug(&self, cable: &Cable) -> Result<()> {
         let netns = File::open(&cable.netns).map_err(Error::io(format!("open {}", cable.netns.display())))?;
         let routes = self.routes()?;
-        routes.execute(vec![(CREATE, cable.veth(&netns))]).map_err(Error::io("make the cable"))?;
+        routes.execute(vec![(CREATE, cable.veth(&netns))]).map_err(Error::io("create the veth pair"))?;
         let set_up = self
             .host_end(&routes, cable)
-            .and_then(|()| pod_end(cable).map_err(Error::io("set up the pod's end")));
+            .and_then(|()| pod_end(cable).map_err(Error::io("set up the pod's end of the veth pair")));
         if set_up.is_err() {
             // A cable that is there counts as done, so half of one must not stay; the first error is the one to tell.
             let _ = self.unplug(&cable.host.interface);
@@ -250,7 +250,7 @@ impl Host {
         let index = routes.index(name).and_then(|index| index.ok_or_else(|| missing(name)));
         index
             .and_then(|index| routes.execute(cable.host.messages(index)))
-            .map_err(Error::io("set up the host's end"))
+            .map_err(Error::io("set up the host's end of the veth pair"))
     }
 }
 

@@ -144,7 +144,7 @@ impl Inner {
         let mut state = self.state.lock().await;
         let range = *state.ranges.first().ok_or(Error::Unavailable {
             what: "pod network",
-            reason: "the node has no pod range yet".into(),
+            reason: "the node has no pod CIDR yet".into(),
         })?;
         if state.leases.of(&pod.sandbox.0).is_none() && state.leases.free(range).is_none() {
             self.reclaim(&mut state).await?;
@@ -168,7 +168,7 @@ impl NetworkPlugin for RoutedNetwork {
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()> {
         let ranges = ipv4(pod_cidrs);
         if let Some(small) = ranges.iter().find(|range| range.prefix_len() > 30) {
-            return Err(Error::Invalid(format!("pod range {small} has no room for a pod")));
+            return Err(Error::Invalid(format!("pod CIDR {small} has no room for a pod")));
         }
         if ranges.is_empty() && !pod_cidrs.is_empty() {
             return Err(Error::Unsupported("a pod network without IPv4"));
@@ -238,7 +238,7 @@ impl NetworkPlugin for RoutedNetwork {
             return Ok(NetworkReady {
                 ready: false,
                 reason: "NoPodCIDR".to_owned(),
-                message: "the node has no pod address range yet".to_owned(),
+                message: "the node has no pod CIDR yet".to_owned(),
             });
         }
         Ok(NetworkReady { ready: true, ..NetworkReady::default() })

@@ -57,7 +57,7 @@ impl Changes {
         }
         match fs::remove_file(file(state_dir)) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(Error::io("forget the host's changes")(error))
+                Err(Error::io("remove the record of host changes")(error))
             }
             _ => Ok(()),
         }

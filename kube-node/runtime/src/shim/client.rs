@@ -41,7 +41,7 @@ pub async fn start(program: &Path, args: &[String], config: &ShimConfig) -> Resu
     match said {
         Some(None) => Ok(ShimClient::new(&config.dir)),
         Some(Some(reason)) => Err(Error::Failed(format!("pod supervisor: {reason}"))),
-        None => Err(Error::Failed("pod supervisor: it ended early".to_owned())),
+        None => Err(Error::Failed("pod supervisor: exited early".to_owned())),
     }
 }
 
@@ -95,7 +95,7 @@ impl ShimClient {
         let mut stream = self.connect().await?;
         match exchange(&mut stream, &Request::Report).await? {
             Reply::Report(report) => Ok(report),
-            other => Err(Error::Failed(format!("pod supervisor: unexpected answer {other:?}"))),
+            other => Err(Error::Failed(format!("pod supervisor: unexpected response {other:?}"))),
         }
     }
 

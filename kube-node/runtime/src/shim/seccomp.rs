@@ -53,7 +53,7 @@ impl Filter {
 }
 
 fn program(profile: &Seccomp, rules: &BTreeMap<&str, Rules<'_>>) -> Result<Vec<Instruction>, String> {
-    let own = CONVENTIONS.first().ok_or("seccomp is not supported on this kind of processor")?;
+    let own = CONVENTIONS.first().ok_or("seccomp is not supported on this architecture")?;
     let is_wanted = |known: &&Convention| {
         known.name == own.name || profile.architectures.iter().any(|name| name == known.name)
     };

@@ -98,7 +98,7 @@ pub(super) fn name_driver(error: Error, driver: CgroupDriver) -> Error {
     ];
     match error {
         Error::Failed(why) if WORDS.iter().any(|words| why.contains(words)) => Error::Failed(format!(
-            "the container runtime has another cgroup driver than {driver}: set --cgroup-driver to the runtime's: {why}"
+            "the container runtime's cgroup driver is not {driver}: set --cgroup-driver to match it: {why}"
         )),
         other => other,
     }

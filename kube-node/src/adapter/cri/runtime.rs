@@ -40,7 +40,7 @@ impl Runtime for CriRuntime {
         if made.is_err()
             && let Err(error) = self.unmake_cgroup(config, driver).await
         {
-            tracing::warn!(pod = %config.pod, %error, "cgroup not removed");
+            tracing::warn!(pod = %config.pod, %error, "failed to remove a cgroup");
         }
         match made {
             Ok(answer) => Ok(SandboxId(answer.pod_sandbox_id)),
@@ -58,7 +58,7 @@ impl Runtime for CriRuntime {
         self.stop_sandbox(id).await?;
         // Before the sandbox, which is all that tells of the pod after a crash in between.
         if let Err(error) = self.remove_cgroup(id).await {
-            tracing::warn!(sandbox = %id, %error, "cgroup not removed");
+            tracing::warn!(sandbox = %id, %error, "failed to remove a cgroup");
         }
         let request = v1::RemovePodSandboxRequest { pod_sandbox_id: id.0.clone() };
         gone_is_done(self.client().remove_pod_sandbox(request).await, "sandbox", &id.0)

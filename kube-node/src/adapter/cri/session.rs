@@ -67,7 +67,7 @@ pub(super) async fn open(url: &str, request: &ExecRequest) -> Result<ExecSession
             Ok(Exit::Failed(message)) => Err(Error::Failed(message)),
             Err(_) => Err(Error::Unavailable {
                 what: "container runtime",
-                reason: "the session broke off".to_owned(),
+                reason: "the streaming session was interrupted".to_owned(),
             }),
         }
     };

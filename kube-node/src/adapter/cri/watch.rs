@@ -40,7 +40,7 @@ pub(super) async fn watch(client: Client, events: broadcast::Sender<RuntimeEvent
                 }
                 Some(Err(Error::Unsupported { .. })) => pushed = stream::pending().boxed(),
                 ended => {
-                    tracing::debug!(?ended, "the runtime's events ended");
+                    tracing::debug!(?ended, "the CRI event stream ended");
                     pushed = open(client.clone(), RELIST);
                     pause = RELIST;
                     next = Instant::now();
@@ -52,7 +52,7 @@ pub(super) async fn watch(client: Client, events: broadcast::Sender<RuntimeEvent
                         known.changes(&now).into_iter().for_each(publish);
                         known = now;
                     }
-                    Err(error) => tracing::debug!(%error, "the runtime can't be listed"),
+                    Err(error) => tracing::debug!(%error, "failed to relist the container runtime"),
                 }
                 next = Instant::now() + pause;
             }

@@ -97,7 +97,11 @@ impl Logind {
         }
         // Some pods in order are better than none.
         let longest = longest(logind).await?;
-        tracing::warn!(?longest, ?needed, "logind will not have the machine wait for all pods");
+        tracing::warn!(
+            ?longest,
+            ?needed,
+            "logind's InhibitDelayMaxSec is shorter than the shutdown grace period"
+        );
         Ok(())
     }
 }
@@ -143,7 +147,7 @@ impl Watch {
                     self.lock = Some(inhibit(&self.logind).await.ok()?);
                     return Some((ShutdownNews::CalledOff, self));
                 }
-                Err(error) => tracing::warn!(%error, "logind says something that makes no sense"),
+                Err(error) => tracing::warn!(%error, "failed to parse a shutdown signal from logind"),
             }
         }
     }

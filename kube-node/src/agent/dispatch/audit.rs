@@ -29,7 +29,7 @@ impl Dispatcher {
         self.sweep(&survey, &strays, began).await;
         for (uid, pod) in strays {
             if !uid.is_empty() && !self.workers.contains_key(&uid) && !self.unreadable.contains(&uid) {
-                tracing::info!(uid, "cleaning up after a pod that does not exist any more");
+                tracing::info!(uid, "cleaning up an orphaned pod");
                 let gone = Latest::Gone(self.context.clock.now());
                 self.spawn(&uid, &Arc::new(stray(pod)), gone);
             }
@@ -76,7 +76,7 @@ impl Dispatcher {
         match noted {
             Ok(()) => (self.unclaimed, self.mirrored) = Default::default(),
             // The disk may be full, which removing pods helps against.
-            Err(error) => tracing::warn!(%error, "failed to note the node's pods"),
+            Err(error) => tracing::warn!(%error, "failed to record the node's pods"),
         }
     }
 
@@ -98,7 +98,7 @@ impl Dispatcher {
         // A note goes last, once an audit has seen that the logs are gone.
         survey.logs.iter().for_each(|(uid, _)| _ = gone.remove(uid));
         if let Err(error) = self.context.ledger.release(gone).await {
-            tracing::debug!(%error, "failed to forget removed pods");
+            tracing::debug!(%error, "failed to delete the records of removed pods");
         }
     }
 }

@@ -31,7 +31,7 @@ impl Dispatcher {
 
     fn wait(&mut self, pod: &Pod) {
         if self.waiting.insert(uid_of(pod)) {
-            let text = "Waiting for containers of pods that are gone: they still have what this pod asks for";
+            let text = "Waiting for containers of deleted pods to release what this pod requests";
             self.context.events.pod(pod, None, Level::Normal, "Waiting", text.to_owned());
         }
     }

@@ -167,7 +167,7 @@ impl Evictor {
 
     async fn order(&self, memory: &mut Memory, uid: String, message: String, grace: i64, disrupts: bool) {
         memory.told.insert(uid.clone());
-        tracing::info!(uid, message, "a pod is evicted");
+        tracing::info!(uid, message, "evicting a pod");
         let ending = Ending { reason: "Evicted", message, grace: Some(grace), disrupts };
         // Nobody takes orders any more when the agent ends.
         let _unheard = self.orders.send((uid, ending)).await;

@@ -78,7 +78,7 @@ impl Collector {
                 if self.config.image_gc_high_percent < 100
                     && let Err(error) = self.remove_unused(u64::MAX).await
                 {
-                    tracing::warn!(%error, "cannot remove unused images");
+                    tracing::warn!(%error, "failed to remove unused images");
                 }
                 let _gone = done.send(());
             }

@@ -31,7 +31,7 @@ pub(super) async fn rotate(runtime: &dyn Runtime, clock: Clock, config: &Config)
     loop {
         tokio::time::sleep(config.container_log_check).await;
         if let Err(error) = round(runtime, clock, config).await {
-            tracing::debug!(%error, "cannot look at the logs");
+            tracing::debug!(%error, "container log rotation check failed");
         }
     }
 }
@@ -46,7 +46,7 @@ async fn round(runtime: &dyn Runtime, clock: Clock, config: &Config) -> Result<(
         }
         let reopen = runtime.reopen_log(&container.id);
         if let Err(error) = rotate_one(path, clock.now(), config.container_log_max_files, reopen).await {
-            tracing::warn!(path = %path.display(), %error, "cannot rotate a log");
+            tracing::warn!(path = %path.display(), %error, "failed to rotate a container log");
         }
     }
     Ok(())

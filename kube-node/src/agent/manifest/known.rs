@@ -53,7 +53,7 @@ impl Known {
                     Entry::Vacant(place) => drop(place.insert(shown.clone())),
                     Entry::Occupied(first) => {
                         let ((namespace, name), first) = (first.key(), first.get());
-                        trouble.get_or_insert(format!("{first} describes pod {namespace}/{name} already"));
+                        trouble.get_or_insert(format!("{first} already defines pod {namespace}/{name}"));
                     }
                 }
             }

@@ -107,7 +107,7 @@ impl Manifests {
         match tokio::task::spawn_blocking(move || texts::read(&path)).await.ok()? {
             Ok(texts) => Some(texts),
             Err(error) => {
-                tracing::warn!(%error, "the folder of static pods cannot be read");
+                tracing::warn!(%error, "failed to read the static pod directory");
                 None
             }
         }
@@ -119,7 +119,7 @@ impl Manifests {
             .map(|texts| self.known.take(texts, node, now, self.config.static_pod_validator))
             .unwrap_or_default()
         {
-            tracing::warn!(trouble, "no static pod");
+            tracing::warn!(trouble, "invalid static pod manifest");
             self.events.node(node, Level::Warning, "InvalidStaticPod", trouble);
         }
         let mut pods = self.known.pods();

@@ -35,7 +35,7 @@ fn decode(object: &Value) -> Result<Pod, String> {
     for (field, wanted) in [("apiVersion", "v1"), ("kind", "Pod")] {
         let found = object.get(field).and_then(Value::as_str).unwrap_or_default();
         if !found.is_empty() && found != wanted {
-            return Err(format!("{field}: {found:?} is no static pod, whose is {wanted:?}"));
+            return Err(format!("{field}: {found:?} is invalid for a static pod, expected {wanted:?}"));
         }
     }
     // By way of JSON's text, since the program has a reader of pods for it already and another would be as large.

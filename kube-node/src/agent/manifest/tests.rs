@@ -64,7 +64,7 @@ fn what_is_no_pod_is_refused_with_its_reason() {
         (spec.to_owned(), "metadata.name: Required value"),
         (format!("metadata: {{name: ../x}}\n{spec}"), "metadata.name: Invalid value: \"../x\""),
         (format!("metadata: {{name: x, namespace: A}}\n{spec}"), "metadata.namespace: Invalid value: \"A\""),
-        (format!("kind: Service\n{spec}"), "kind: \"Service\" is no static pod"),
+        (format!("kind: Service\n{spec}"), "kind: \"Service\" is invalid for a static pod"),
         ("metadata: {name: x}\nspec: {containers: []}".to_owned(), "spec.containers: Required value"),
         ("metadata: {name: x}\nspec: {containers: [{name: c}]}".to_owned(), "an image for \"c\""),
         ("- a".to_owned(), "expected Pod"),
@@ -210,8 +210,7 @@ fn a_file_that_cannot_be_read_ends_nothing() {
 fn of_two_pods_with_one_name_the_first_runs() {
     let newer = WEB.replace("busybox", "nginx");
     let steps = follow(&[&[("a", WEB), ("b", &newer)], &[("b", &newer)]]);
-    let first =
-        (vec!["web-n busybox".to_owned()], vec!["b: a describes pod default/web-n already".to_owned()]);
+    let first = (vec!["web-n busybox".to_owned()], vec!["b: a already defines pod default/web-n".to_owned()]);
     assert_eq!(steps, [first, (vec!["web-n nginx".to_owned()], Vec::new())]);
 }
 

@@ -180,7 +180,7 @@ async fn a_runtime_that_has_not_heard_of_such_devices_runs_nothing_without_them(
     let waiting = |p: &Value| p["status"]["containerStatuses"][0]["state"]["waiting"].clone();
     let is_refused = |p: &Value| waiting(p)["reason"] == "CreateContainerConfigError";
     let pod = node.cluster.until("a", "refused", is_refused).await;
-    let expected = "CDI devices example.com/gpu=one: the container runtime does not give them to containers";
+    let expected = "CDI devices example.com/gpu=one: not supported by the container runtime";
     assert_eq!(waiting(&pod)["message"], expected);
 }
 

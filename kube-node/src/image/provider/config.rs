@@ -133,7 +133,7 @@ impl Provider {
         let faults = [
             (
                 matches!(&*self.name, "" | "." | "..") || self.name.contains(['/', ' ']),
-                "the name is no file name without spaces",
+                "the name must be a file name without spaces",
             ),
             (!is_version(&self.api_version, "credentialprovider.kubelet.k8s.io/"), "unsupported apiVersion"),
             (self.match_images.is_empty(), "at least one item in matchImages is required"),

@@ -136,13 +136,13 @@ impl Plugin {
             request["serviceAccountAnnotations"] = json!(account.annotations);
         }
         let output = tokio::time::timeout(PATIENCE, self.run(format!("{request}\n"))).await;
-        let output = output.map_err(|_| "it did not end in time")?.map_err(|error| error.to_string())?;
+        let output = output.map_err(|_| "timed out")?.map_err(|error| error.to_string())?;
         // The parser's error might quote a password.
         let response: Response = serde_json::from_slice(&output)
-            .map_err(|_| "its output is no valid CredentialProviderResponse")?;
+            .map_err(|_| "its output is not a valid CredentialProviderResponse")?;
         match response.kind == "CredentialProviderResponse" && response.api_version == *version {
             true => Ok(response),
-            false => Err(format!("its output is no CredentialProviderResponse of {version}")),
+            false => Err(format!("its output is not a CredentialProviderResponse of {version}")),
         }
     }
 

@@ -91,7 +91,7 @@ async fn service_accounts_do_not_share_answers() {
 async fn what_is_wrong_is_named() {
     for (from, to, expected) in [
         ("name: sh", "name: missing", "/bin/missing"),
-        ("name: sh", "name: ../sh", "no file name"),
+        ("name: sh", "name: ../sh", "must be a file name"),
         ("['*.test']", "[]", "matchImages"),
         ("1h30m", "-1s", "invalid duration"),
         ("  args", "  arguments", "unknown field `arguments`"),

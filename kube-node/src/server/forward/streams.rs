@@ -26,7 +26,7 @@ pub(super) async fn serve(mut session: Session, target: Target) {
         };
         let Some(stream) = stream else { return };
         let Some(request) = Request::of(stream.headers(), stream.id()) else {
-            tracing::debug!(headers = ?stream.headers(), "a stream that is no forwarded port");
+            tracing::debug!(headers = ?stream.headers(), "ignoring a stream with invalid port-forward headers");
             continue;
         };
         if let Some(pair) = pairs.add(request, stream, Instant::now()) {

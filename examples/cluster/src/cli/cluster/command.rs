@@ -31,18 +31,17 @@ pub struct Command {
 
 #[derive(Subcommand, Debug)]
 enum Machines {
-    /// Make this machine a node of a cluster that runs on another one. The first machine tells what to type: `cluster token create
-    /// --print-join-command`. Ctrl-C stops the kubelet and leaves the containers running; `cluster join` goes on.
+    /// Join this machine to a cluster as a node. To get the arguments, run `cluster token create --print-join-command` on the
+    /// first machine. Ctrl-C stops the kubelet and leaves the containers running; `cluster join` resumes.
     Join(Box<JoinFlags>),
-    /// Take this machine out of the cluster that it has joined: its pods go to others, its Node is deleted, and what was changed on the machine
-    /// is taken back.
+    /// Remove this machine from the cluster it joined: drain the node, delete its Node, and undo the changes to the host.
     Leave(LeaveFlags),
-    /// The tokens with which machines join; on a machine of the control plane, while the cluster runs.
+    /// Manage bootstrap tokens. Run it on a control plane node while the cluster is running.
     #[command(subcommand)]
     Token(TokenCommand),
-    /// The images of the node that runs on this machine.
+    /// Manage the images of the node on this machine.
     Image(image::ImageCommand),
-    /// Run the cluster, or this machine's node, from a unit of systemd.
+    /// Run the cluster, or this machine's node, as a systemd service.
     #[command(subcommand)]
     Service(ServiceCommand),
     /// Check kernel, cgroups, firewall, ports, ranges, clock, disk and certificates for a cluster with these flags, and print each remedy.
@@ -57,31 +56,31 @@ pub(super) struct JoinFlags {
     /// The API server, as HOST[:PORT].
     #[arg(value_name = "ADDRESS", requires_all = ["token", "ca_hash"])]
     pub(super) address: Option<String>,
-    /// The token, ID.SECRET.
+    /// The bootstrap token, ID.SECRET.
     #[arg(long, value_name = "TOKEN")]
     pub(super) token: Option<BootstrapToken>,
-    /// The hash of the cluster's CA, by which this machine knows the right cluster.
+    /// The hash of the cluster's CA, used to verify the cluster's identity.
     #[arg(long, value_name = "sha256:HASH")]
     pub(super) ca_hash: Option<KeyHash>,
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler here too, as static pods.
     #[arg(long, requires_all = ["certificate_key", "address"])]
     pub(super) control_plane: bool,
-    /// What opens the cluster's keys for that.
+    /// The key that decrypts the cluster's keys, for --control-plane.
     #[arg(long, requires = "control_plane", value_name = "KEY")]
     pub(super) certificate_key: Option<CertificateKey>,
-    /// Folder for all state: certificates, images, containers.
+    /// Directory for all state: certificates, images, containers.
     #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
     pub(super) data_dir: PathBuf,
     /// This node's name [default: the host name].
     #[arg(long, value_name = "NAME")]
     pub(super) node_name: Option<String>,
-    /// This machine's address, as other machines reach it [default: the one packets to the outside carry].
+    /// The node's IP address, reachable from other machines [default: the source address of the default route].
     #[arg(long, value_name = "IP")]
     pub(super) node_ip: Option<IpAddr>,
-    /// What runs containers: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
+    /// The container runtime: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
     #[arg(long, value_name = "RUNTIME")]
     pub(super) runtime: Option<Runtime>,
-    /// The cgroup driver of a CRI runtime that can't be asked for it: cgroupfs or systemd [default: cgroupfs].
+    /// The cgroup driver, for a CRI runtime that does not report it: cgroupfs or systemd [default: cgroupfs].
     #[arg(long, value_name = "DRIVER")]
     pub(super) cgroup_driver: Option<CgroupDriver>,
     /// TCP port of the kubelet (logs, exec), on all addresses [default: 10250].
@@ -89,7 +88,7 @@ pub(super) struct JoinFlags {
     pub(super) kubelet_port: Option<u16>,
     #[command(flatten)]
     pub(super) images: ImageFlags,
-    /// Add no rules for the interfaces of pods to Docker's, ufw's or firewalld's; print the commands instead. `=false` takes that back.
+    /// Do not add rules for pod interfaces to Docker's, ufw's or firewalld's; print the commands instead. `=false` reverts this.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub(super) no_firewall_rules: Option<bool>,
 }
@@ -97,13 +96,13 @@ pub(super) struct JoinFlags {
 /// Flags of `cluster leave`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct LeaveFlags {
-    /// The folder that this machine has joined with.
+    /// The data directory that this machine joined with.
     #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
     pub(super) data_dir: PathBuf,
-    /// How long pods may take to go, in seconds.
+    /// How long to wait for the drain, in seconds.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     pub(super) timeout: u64,
-    /// Leave also if pods stay, or if the cluster does not answer; its Node is then for `kubectl delete node` to remove.
+    /// Leave even if the drain fails or the cluster is unreachable; then remove the Node with `kubectl delete node`.
     #[arg(long)]
     pub(super) force: bool,
 }
@@ -126,8 +125,7 @@ impl Command {
             Some(Machines::Token(command)) => command.run().await,
             Some(Machines::Image(command)) => command.run(shutdown).await,
             Some(Machines::Service(command)) => {
-                let interrupted =
-                    || Err("interrupted: `systemctl status cluster` tells how far it got".into());
+                let interrupted = || Err("interrupted: see `systemctl status cluster` for its state".into());
                 shutdown.run_until_cancelled(command.run()).await.unwrap_or_else(interrupted)
             }
             Some(Machines::Envtest(command)) => command.run(),

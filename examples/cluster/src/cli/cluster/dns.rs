@@ -40,15 +40,14 @@ pub(super) async fn start(
     progress: &mut Progress,
 ) -> Result<Option<IpAddr>, Failure> {
     let IpAddr::V4(node_ip) = flags.node_ip() else {
-        progress.say("  this machine's address is of IPv6: pods go without cluster DNS (see --node-ip)");
+        progress.say("  the node IP is IPv6: pods get no cluster DNS (see --node-ip)");
         return Ok(None);
     };
     if node_ip.is_loopback() {
-        progress
-            .say("  this machine has no address but loopback: pods go without cluster DNS (see --node-ip)");
+        progress.say("  this machine has only a loopback address: pods get no cluster DNS (see --node-ip)");
         return Ok(None);
     }
-    let address = address(flags).ok_or("the service range is too small for cluster DNS")?;
+    let address = address(flags).ok_or("the Service CIDR is too small for cluster DNS")?;
     let (admin, servers) = (control_plane.admin(), Servers::new(machine::host_name(), node_ip));
     settings::grant(&admin).await?;
     publish(&admin, address).await?;

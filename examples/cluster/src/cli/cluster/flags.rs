@@ -25,11 +25,10 @@ pub struct Flags {
     /// Which ranges were typed. First, since reading a flag takes it out of the matches.
     #[command(flatten)]
     pub typed_ranges: TypedRanges,
-    /// Folder for all state: certificates, store, images, containers.
+    /// Directory for all state: certificates, store, images, containers.
     #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// The kubeconfig that gets the administrator's access, beside what it holds, as the current context [default:
-    /// DATA_DIR/admin.kubeconfig].
+    /// The kubeconfig to merge the admin credentials into, as the current context [default: DATA_DIR/admin.kubeconfig].
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
     /// TCP port of the API server, on all addresses.
@@ -38,10 +37,10 @@ pub struct Flags {
     /// TCP port of the kubelet (logs, exec), on all addresses.
     #[arg(long, default_value_t = 10250, value_name = "PORT")]
     pub kubelet_port: u16,
-    /// TCP port on which Ingresses answer over HTTP, on all addresses; 0 leaves it out.
+    /// TCP port for Ingress HTTP traffic, on all addresses; 0 disables it.
     #[arg(long, default_value_t = 80, value_name = "PORT")]
     pub ingress_http_port: u16,
-    /// TCP port on which Ingresses answer over HTTPS, on all addresses; 0 leaves it out.
+    /// TCP port for Ingress HTTPS traffic, on all addresses; 0 disables it.
     #[arg(long, default_value_t = 443, value_name = "PORT")]
     pub ingress_https_port: u16,
     /// Install the Gateway API CRDs, if the cluster has none, and a GatewayClass `cluster`; Gateways answer where Ingresses do.
@@ -50,39 +49,40 @@ pub struct Flags {
     /// Do not deploy the demo at the first start.
     #[arg(long)]
     pub no_demo: bool,
-    /// Where the state goes: memory, embedded, rocksdb, or etcd=URL[,URL...].
+    /// The storage backend: memory, embedded, rocksdb, or etcd=URL[,URL...].
     #[arg(long, default_value = "embedded", value_name = "STORE")]
     pub store: Store,
     /// How an etcd is used.
     #[command(flatten)]
     pub etcd: EtcdFlags,
-    /// What runs containers: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
+    /// The container runtime: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
     #[arg(long, value_name = "RUNTIME")]
     pub runtime: Option<Runtime>,
-    /// The cgroup driver of a CRI runtime that can't be asked for it, as containerd before 2.0: cgroupfs or systemd.
+    /// The cgroup driver, for a CRI runtime that does not report it, such as containerd before 2.0: cgroupfs or systemd.
     #[arg(long, default_value = "cgroupfs", value_name = "DRIVER")]
     pub cgroup_driver: CgroupDriver,
     /// How registries are reached.
     #[command(flatten)]
     pub images: ImageFlags,
-    /// Number of simulated nodes beside the real one.
+    /// Number of simulated nodes in addition to the real one.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub nodes: usize,
-    /// Address range of pods; each node gets a /24 of it. A first start takes another than the default of a range if that overlaps a network of this
-    /// machine; later starts remember all three ranges.
+    /// The pod CIDR; each node gets a /24 of it. The first start replaces a default CIDR that overlaps a host network; later
+    /// starts remember all three CIDRs.
     #[arg(long, default_value = "10.244.0.0/16", value_name = "CIDR")]
     pub cluster_cidr: IpNet,
-    /// Address range of Services.
+    /// The Service CIDR.
     #[arg(long, default_value = "10.96.0.0/12", value_name = "CIDR")]
     pub service_cidr: IpNet,
-    /// Addresses of Services of type LoadBalancer. They answer on the cluster's machines, and to others that have a route to one of these.
+    /// The CIDR for Services of type LoadBalancer. Its addresses are reachable on the cluster's machines, and from hosts with a
+    /// route to one of them.
     #[arg(long, default_value = "10.112.0.0/24", value_name = "CIDR")]
     pub load_balancer_cidr: IpNet,
-    /// How this machine reaches the pods of others: auto (directly where the machines share a link, else through a VXLAN tunnel), direct, vxlan, or none,
-    /// if somebody else sees to it.
+    /// How to reach pods on other nodes: auto (direct routes on a shared link, otherwise VXLAN), direct, vxlan, or none if
+    /// routing is managed externally.
     #[arg(long, default_value_t, value_name = "WAY")]
     pub pod_network: Mode,
-    /// Add no rules for the interfaces of pods to Docker's, ufw's or firewalld's; print the commands instead.
+    /// Do not add rules for pod interfaces to Docker's, ufw's or firewalld's; print the commands instead.
     #[arg(long)]
     pub no_firewall_rules: bool,
     /// Settings of every node.
@@ -94,22 +94,23 @@ pub struct Flags {
     /// Which objects are encrypted in the store.
     #[command(flatten)]
     pub encryption: EncryptionFlags,
-    /// This machine's address, as other machines reach it [default: the one packets to the outside carry, followed when it changes].
+    /// The node's IP address, reachable from other machines [default: the source address of the default route, updated when it
+    /// changes].
     #[arg(long, value_name = "IP")]
     pub node_ip: Option<IpAddr>,
-    /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler as static pods, from manifests in the folder `manifests` of the
-    /// data folder, instead of inside of this process.
+    /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler as static pods from DATA_DIR/manifests, instead of in
+    /// this process.
     #[arg(long, conflicts_with_all = ["store", "nodes", "encryption_provider_config"])]
     pub static_pods: bool,
     /// The address at which other machines reach the API server: machines that join get it, and the server's certificate is for it [default:
     /// --node-ip]. Kubeconfigs name it if it is given, else loopback.
     #[arg(long, value_name = "IP")]
     pub advertise_address: Option<IpAddr>,
-    /// Instead of starting: write the certificates and kubeconfigs that the roles as separate processes start with.
+    /// Only write the certificates and kubeconfigs needed to run the components as separate processes, then exit.
     #[arg(long)]
     pub certificates_only: bool,
-    /// Instead of starting: stop and remove the pods of earlier runs with this --data-dir, and take back what was changed on this
-    /// machine. The state stays.
+    /// Only stop and remove the pods of earlier runs with this --data-dir and undo the changes to the host, then exit. The state
+    /// is kept.
     #[arg(long)]
     pub clean: bool,
 }

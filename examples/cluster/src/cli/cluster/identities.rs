@@ -41,7 +41,7 @@ pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> 
         "localhost",
         &host,
     ];
-    let service_ip = nth(flags.service_cidr, 1).ok_or("the service range has no addresses")?;
+    let service_ip = nth(flags.service_cidr, 1).ok_or("the Service CIDR has no addresses")?;
     let ips = [flags.advertise_address(), flags.node_ip(), IpAddr::from([127, 0, 0, 1]), service_ip];
     Ok(pki.server("apiserver", "kube-apiserver", &names, &ips)?)
 }

@@ -22,20 +22,20 @@ const FIELDS: [&str; 6] = [
 #[derive(Args, Clone, Debug)]
 #[non_exhaustive]
 pub struct KubeletFlags {
-    /// Thresholds below which a node evicts pods; signals that are left out have none.
+    /// Hard eviction thresholds; signals that are omitted have none.
     #[arg(
         long,
         default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%",
         value_name = "THRESHOLDS"
     )]
     pub eviction_hard: EvictionHard,
-    /// How full the disk may get, in percent, before unused images are removed; 100 for never.
+    /// Disk usage in percent at which image garbage collection starts; 100 disables it.
     #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(6..=100), value_name = "PERCENT")]
     pub image_gc_high_threshold: u8,
-    /// How long a machine with systemd waits for its pods when it shuts down; the last third is for critical pods. 0s for not at all.
+    /// Grace period for graceful node shutdown, which needs systemd; the last third is for critical pods. 0s disables it.
     #[arg(long, default_value = "30s", value_parser = duration, value_name = "TIME")]
     pub shutdown_grace_period: Duration,
-    /// What each node keeps from pods for the machine itself, as cpu=500m,memory=1Gi.
+    /// Resources reserved for the system on each node, such as cpu=500m,memory=1Gi.
     #[arg(long, value_delimiter = ',', value_parser = pair, value_name = "RESOURCES")]
     pub system_reserved: Vec<(String, String)>,
     /// What the cluster that this machine has joined says instead.
@@ -45,7 +45,7 @@ pub struct KubeletFlags {
 
 fn duration(text: &str) -> Result<Duration, String> {
     let time = text.parse::<jiff::SignedDuration>().ok().and_then(|time| time.try_into().ok());
-    time.ok_or_else(|| "expected a time such as 30s or 2m".to_owned())
+    time.ok_or_else(|| "expected a duration such as 30s or 2m".to_owned())
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {

@@ -64,7 +64,7 @@ pub(super) async fn live(
         systemd::notify("READY=1");
         tokio::select! {
             ended = parts.run() => ended.map(|()| progress.say(&farewell(&flags))).map(|()| None),
-            asked = group::asked(&flags) => asked.map(|()| Some("this is one of several machines of the control plane now".to_owned())),
+            asked = group::asked(&flags) => asked.map(|()| Some("this machine is now one of several control plane nodes".to_owned())),
             change = host::moved(&flags) => Ok(Some(change)),
         }
     };

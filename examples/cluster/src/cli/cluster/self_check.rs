@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(super) async fn run(flags: &Flags, admin: &Client, progress: &mut Progress) {
     if let Err(error) = check(flags, admin, progress).await {
         let why = reach::explained(&*error);
-        progress.say(&format!("  the self-check has failed: {why}\n  `cluster doctor` may know the remedy"));
+        progress.say(&format!("  the self-check has failed: {why}\n  try `cluster doctor`"));
     }
 }
 

@@ -56,9 +56,9 @@ pub(super) async fn summary(flags: &Flags, client: &Client) -> Result<String, Fa
 pub(super) fn what_stays(flags: &Flags) -> &'static str {
     match (flags.runtime(), &flags.store) {
         (Runtime::Fake, Store::Memory) => ", and everything is gone.",
-        (Runtime::Fake, _) => "; the next start with the same --data-dir goes on from here.",
+        (Runtime::Fake, _) => "; the next start with the same --data-dir resumes from here.",
         (_, Store::Memory) => "; its containers run until the next start, which knows nothing of them.",
-        _ => "; its containers go on, and the next start with the same --data-dir adopts them.",
+        _ => "; its containers keep running, and the next start with the same --data-dir adopts them.",
     }
 }
 

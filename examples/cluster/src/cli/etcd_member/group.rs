@@ -85,7 +85,7 @@ fn ended(store: &RaftStore) -> Result<(), Failure> {
     if is_member && !status.removed.contains(&status.id) {
         return Err("this member has stopped".into());
     }
-    tracing::warn!("this member was removed from the group");
+    tracing::warn!("this member was removed from the cluster");
     Ok(())
 }
 
@@ -105,7 +105,7 @@ async fn publish(store: &RaftStore, said: Member) {
             return;
         }
         if let Err(error) = store.change_members(vec![MemberChange::Update(wanted)]).await {
-            tracing::warn!(%error, "the group was not told of this member's addresses");
+            tracing::warn!(%error, "failed to publish this member's URLs to the cluster");
         }
         tokio::time::sleep(PAUSE).await;
     }

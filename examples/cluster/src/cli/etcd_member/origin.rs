@@ -75,8 +75,8 @@ impl Origin {
         }
         if !others.is_empty() && !is_empty(engine) {
             return Err(
-                "the data folder holds a store that the other members do not have: start it as the only \
-                member and add the others"
+                "the data directory holds a store that the other members do not have: start it as the only member \
+                and add the others"
                     .into(),
             );
         }
@@ -100,7 +100,7 @@ impl Origin {
         let (cluster, known) = ask_for_members(others, tls).await?;
         let own = known.iter().find(|member| member.peer_urls.iter().any(|url| self.peer_urls.contains(url)));
         let own =
-            own.ok_or_else(|| format!("the group has no member at {:?}: add it first", self.peer_urls))?;
+            own.ok_or_else(|| format!("the cluster has no member at {:?}: add it first", self.peer_urls))?;
         refuse_started(own)?;
         Ok(Identity { cluster, id: own.id, start: Start::Join, known })
     }

@@ -47,7 +47,7 @@ impl Server {
             ("unix", _) => return Ok(Self { url, place: Place::File(rest.into()), tls: None }),
             ("http", _) => None,
             ("https", None) => {
-                return Err(format!("{url}: needs --cacert, and mostly --cert and --key").into());
+                return Err(format!("{url}: needs --cacert, and usually --cert and --key").into());
             }
             ("https", Some(tls)) => {
                 let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);

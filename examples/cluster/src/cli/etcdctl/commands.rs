@@ -197,7 +197,7 @@ async fn status(flags: &Flags) -> Result<(), Failure> {
         }
     }
     print(flags, &STATUS, &rows, &all.into())?;
-    if failed { Err("not all endpoints answer".into()) } else { Ok(()) }
+    if failed { Err("some endpoints are unreachable".into()) } else { Ok(()) }
 }
 
 fn status_row(url: &str, answer: &Value) -> Vec<String> {

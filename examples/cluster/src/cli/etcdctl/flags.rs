@@ -16,26 +16,26 @@ const PKI: &str = "/etc/kubernetes/pki";
 /// Where they are for one that runs beside it.
 pub const PKI_VARIABLE: &str = "KUBERNETES_PKI";
 
-/// Asks the members of an etcd cluster.
+/// A command line client for etcd.
 #[derive(Debug, Parser)]
 #[command(name = "etcdctl", version)]
 pub(super) struct Flags {
-    /// Where members answer: http://, https:// or unix:// and a path [default: $ETCDCTL_ENDPOINTS or 127.0.0.1:2379].
+    /// The endpoints of members: http://, https:// or unix:// and a path [default: $ETCDCTL_ENDPOINTS or 127.0.0.1:2379].
     #[arg(long, global = true, value_delimiter = ',', value_name = "URLS")]
     endpoints: Vec<String>,
-    /// Who has to have signed their certificates, PEM [default: $ETCDCTL_CACERT].
+    /// The CA that verifies server certificates, PEM [default: $ETCDCTL_CACERT].
     #[arg(long, global = true, value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// The certificate to show, PEM [default: $ETCDCTL_CERT].
+    /// The client certificate, PEM [default: $ETCDCTL_CERT].
     #[arg(long, global = true, value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// Its private key [default: $ETCDCTL_KEY].
+    /// The private key for --cert [default: $ETCDCTL_KEY].
     #[arg(long, global = true, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// How to print.
+    /// The output format.
     #[arg(long, short, global = true, value_enum, default_value = "simple", value_name = "FORMAT")]
     pub(super) write_out: Format,
-    /// How long a member may take to answer.
+    /// The timeout of each request.
     #[arg(long, global = true, default_value = "5s", value_name = "TIME")]
     pub(super) command_timeout: SignedDuration,
     #[command(subcommand)]
@@ -45,9 +45,9 @@ pub(super) struct Flags {
 /// How answers are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
-    /// Words with commas between.
+    /// Comma-separated text.
     Simple,
-    /// What the member said.
+    /// The response as JSON.
     Json,
     /// A table with a frame.
     Table,
@@ -64,17 +64,17 @@ pub(super) enum Command {
         key: String,
         value: String,
     },
-    /// About the members of the cluster.
+    /// Membership commands.
     Member {
         #[command(subcommand)]
         command: Member,
     },
-    /// About the members that are asked.
+    /// Endpoint commands.
     Endpoint {
         #[command(subcommand)]
         command: Endpoint,
     },
-    /// Copies of everything that is stored.
+    /// Snapshot commands.
     Snapshot {
         #[command(subcommand)]
         command: Snapshot,
@@ -87,27 +87,27 @@ pub(super) enum Command {
 pub(super) struct Get {
     #[arg(id = "stored_key", value_name = "KEY")]
     pub(super) key: String,
-    /// The first key behind the range.
+    /// The exclusive end of the range.
     pub(super) range_end: Option<String>,
-    /// All keys that begin with this one.
+    /// Get all keys with this prefix.
     #[arg(long, conflicts_with = "range_end")]
     pub(super) prefix: bool,
-    /// No values.
+    /// Print only keys.
     #[arg(long)]
     pub(super) keys_only: bool,
-    /// No keys.
+    /// Print only values.
     #[arg(long)]
     pub(super) print_value_only: bool,
-    /// Only so many; 0 for all.
+    /// The maximum number of results; 0 for no limit.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     pub(super) limit: u64,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Member {
-    /// Lists them.
+    /// Lists the members.
     List,
-    /// Takes one out, by the ID that the list shows.
+    /// Removes a member by its ID.
     Remove {
         #[arg(value_parser = |id: &str| u64::from_str_radix(id, 16))]
         id: u64,
@@ -116,15 +116,15 @@ pub(super) enum Member {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Endpoint {
-    /// Whether each answers.
+    /// Checks the health of each endpoint.
     Health,
-    /// How each is.
+    /// Prints the status of each endpoint.
     Status,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Snapshot {
-    /// Writes one into a file.
+    /// Saves a snapshot to a file.
     Save { file: PathBuf },
 }
 

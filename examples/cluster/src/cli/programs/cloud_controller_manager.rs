@@ -12,27 +12,27 @@ use kube_ctrl::{Config, ControllerManager};
 use crate::cli::accounts::Accounts;
 use crate::cli::{client, roles};
 
-/// Gives a cluster what its cloud has. For a cloud of one's own, `kube_ctrl::cloud::attach` takes the place of what is here.
+/// Runs the cloud controllers. To use your own cloud provider, call `kube_ctrl::cloud::attach` instead.
 #[derive(Parser)]
 #[command(version)]
 struct Flags {
     /// The kubeconfig to reach the API server with.
     #[arg(long, value_name = "FILE")]
     kubeconfig: PathBuf,
-    /// The cloud.
+    /// The cloud provider.
     #[arg(long, value_enum, default_value = "local")]
     cloud_provider: Cloud,
     /// The addresses that services of type LoadBalancer get. Other machines need a route to them.
     #[arg(long, default_value = "10.112.0.0/24", value_name = "CIDR")]
     load_balancer_cidr: IpNet,
-    /// Work only while holding the lease kube-system/cloud-controller-manager.
+    /// Enable leader election, with the Lease kube-system/cloud-controller-manager.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     leader_elect: bool,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Cloud {
-    /// None: load balancers are addresses that kube-proxy answers at.
+    /// No cloud: load balancer addresses are served by kube-proxy.
     Local,
 }
 

@@ -20,7 +20,7 @@ pub(super) struct Flags {
     /// A KubeSchedulerConfiguration, YAML or JSON.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Writes the configuration with all its defaults to a file and ends.
+    /// Write the configuration with its defaults to this file and exit.
     #[arg(long, value_name = "FILE")]
     pub(super) write_config_to: Option<PathBuf>,
     /// The address of the API server, instead of the kubeconfig's.
@@ -28,7 +28,7 @@ pub(super) struct Flags {
     master: Option<String>,
     #[command(flatten)]
     pub(super) serving: ServingFlags,
-    /// Features to turn on or off, as `Name=true`.
+    /// Feature gates, as `Name=true`.
     #[arg(long, value_delimiter = ',', value_name = "NAME=BOOL")]
     feature_gates: Vec<String>,
     /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
@@ -45,13 +45,13 @@ struct ElectionFlags {
     /// Enable leader election [default: true].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     leader_elect: Option<bool>,
-    /// How long others wait after the last renewal they saw [default: 15s].
+    /// How long candidates wait after the last observed renewal before they take over the lease [default: 15s].
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true)]
     leader_elect_lease_duration: Option<SignedDuration>,
     /// How long the leader tries to renew before it gives up [default: 10s].
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true)]
     leader_elect_renew_deadline: Option<SignedDuration>,
-    /// The pause between tries [default: 2s].
+    /// The interval between attempts to acquire or renew the lease [default: 2s].
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true)]
     leader_elect_retry_period: Option<SignedDuration>,
     /// The lease's name [default: kube-scheduler].

@@ -12,14 +12,14 @@ pub const IGNORED: &[Ignored] = &[
     ("authorization-always-allow-paths", AUTH),
     ("authorization-webhook-cache-authorized-ttl", AUTH),
     ("authorization-webhook-cache-unauthorized-ttl", AUTH),
-    ("cert-dir", "a certificate that is made for a run is kept in memory"),
+    ("cert-dir", "a generated certificate is kept in memory"),
     ("contention-profiling", PROFILING),
     ("disable-http2-serving", SERVING),
     ("disabled-metrics", METRICS),
     ("emulated-version", VERSION),
     ("emulation-forward-compatible", VERSION),
     ("http2-max-streams-per-connection", SERVING),
-    ("kube-api-content-type", "the client speaks JSON"),
+    ("kube-api-content-type", "the client always uses JSON"),
     ("min-compatibility-version", VERSION),
     ("permit-address-sharing", SERVING),
     ("permit-port-sharing", SERVING),
@@ -31,12 +31,12 @@ pub const IGNORED: &[Ignored] = &[
     ("requestheader-uid-headers", PROXY),
     ("requestheader-username-headers", PROXY),
     ("show-hidden-metrics-for-version", METRICS),
-    ("tls-sni-cert-key", "there is one certificate for all names"),
+    ("tls-sni-cert-key", "SNI certificates are not supported"),
 ];
 
-const AUTH: &str = "every caller is looked up, but for /healthz, /livez and /readyz";
-const METRICS: &str = "there is one set of metrics";
-const PROFILING: &str = "there is no profiler over HTTP";
-const PROXY: &str = "nobody is believed to speak for others";
-const SERVING: &str = "one process has the port, and clients choose between HTTP/1.1 and HTTP/2";
-const VERSION: &str = "there is one version";
+const AUTH: &str = "every request is authenticated and authorized, except to /healthz, /livez and /readyz";
+const METRICS: &str = "the set of metrics is fixed";
+const PROFILING: &str = "profiling endpoints are not served";
+const PROXY: &str = "request header authentication is not supported";
+const SERVING: &str = "the port is not shared, and HTTP/1.1 and HTTP/2 are always both served";
+const VERSION: &str = "version emulation is not supported";

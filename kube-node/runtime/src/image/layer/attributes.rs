@@ -60,7 +60,7 @@ impl Attributes {
     /// Says once per layer what its files were not given.
     pub(super) fn tell(&self) {
         if !self.left_out.is_empty() {
-            tracing::warn!(attributes = ?self.left_out, "an image's layer has attributes that an image must not set; they were left out");
+            tracing::warn!(attributes = ?self.left_out, "ignored forbidden extended attributes in an image layer");
         }
     }
 }

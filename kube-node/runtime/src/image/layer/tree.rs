@@ -146,8 +146,10 @@ impl Tree {
 
     pub(super) fn remember(&mut self, folder: &Path, mtime: Option<u64>) -> io::Result<()> {
         let size = folder.as_os_str().len() + size_of::<(PathBuf, Option<u64>)>();
-        self.room =
-            self.room.checked_sub(size).ok_or_else(|| io::Error::other("the layer has too many folders"))?;
+        self.room = self
+            .room
+            .checked_sub(size)
+            .ok_or_else(|| io::Error::other("the layer has too many directories"))?;
         self.folders.insert(folder.to_owned(), mtime);
         Ok(())
     }

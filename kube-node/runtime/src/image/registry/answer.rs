@@ -54,7 +54,8 @@ impl Answer {
         }
         let location = self.headers().get(LOCATION).and_then(|value| value.to_str().ok());
         let to = location.and_then(|location| resolve(from, location));
-        let to = to.ok_or_else(|| Fault::Content(format!("{}: redirected to nowhere", self.asked)))?;
+        let to =
+            to.ok_or_else(|| Fault::Content(format!("{}: redirect without a valid location", self.asked)))?;
         match may_follow(from, &to) {
             true => Ok(Some(to)),
             false => Err(Fault::Content(format!(
@@ -70,7 +71,7 @@ impl Answer {
         let broken = |why: &str| Fault::Broken(format!("{}: {why}", self.asked));
         loop {
             let frame = tokio::time::timeout(self.idle, self.response.body_mut().frame()).await;
-            match frame.map_err(|_| broken("nothing came in time"))? {
+            match frame.map_err(|_| broken("read timed out"))? {
                 None => return Ok(None),
                 Some(Err(error)) => return Err(broken(&cause(&error))),
                 Some(Ok(frame)) => {
@@ -88,7 +89,7 @@ impl Answer {
         while let Some(bytes) = self.next().await? {
             if (body.len() + bytes.len()) as u64 > most {
                 return Err(Fault::Content(format!(
-                    "{}: the answer is larger than {most} bytes",
+                    "{}: the response is larger than {most} bytes",
                     self.asked
                 )));
             }

@@ -101,7 +101,7 @@ impl Grant {
 
 fn header(scheme: &str, secret: &str) -> Result<HeaderValue, Fault> {
     let mut header = HeaderValue::try_from(format!("{scheme} {secret}"))
-        .map_err(|_| Fault::Content("credentials with characters that cannot be sent".to_owned()))?;
+        .map_err(|_| Fault::Content("credentials contain invalid characters".to_owned()))?;
     header.set_sensitive(true);
     Ok(header)
 }
@@ -175,7 +175,7 @@ impl Credentials {
         let token = self.token(transport, &realm, &query).await?;
         let secret = if token.token.is_empty() { &token.access_token } else { &token.token };
         if secret.is_empty() {
-            return Err(Fault::Content(format!("the token service {realm} gave no token")));
+            return Err(Fault::Content(format!("the token service {realm} returned no token")));
         }
         let life = token.expires_in.map_or(DEFAULT_LIFE, Duration::from_secs).min(LONGEST_LIFE);
         Grant::new("Bearer", secret, Some(life)).map(Some)

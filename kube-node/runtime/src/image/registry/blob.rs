@@ -18,7 +18,7 @@ impl Repository<'_> {
     /// Fetches an image's configuration.
     pub(super) async fn config(&self, blob: &Document) -> Result<Vec<u8>, Fault> {
         if !super::is_digest(&blob.digest) {
-            return Err(Fault::Content(format!("unknown kind of digest {:?}", blob.digest)));
+            return Err(Fault::Content(format!("unsupported digest algorithm {:?}", blob.digest)));
         }
         let uri = self.uri("blobs", &blob.digest)?;
         let attempt = || async {
@@ -69,7 +69,7 @@ impl Repository<'_> {
         }
         match download.received == download.size {
             true => Ok(()),
-            false => Err(Fault::Broken(format!("{}: the answer ended early", answer.asked))),
+            false => Err(Fault::Broken(format!("{}: the response ended early", answer.asked))),
         }
     }
 }

@@ -160,7 +160,7 @@ impl tower::Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let me = self.clone();
         Box::pin(async move {
-            let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the time to connect has passed");
+            let late = |_| io::Error::new(io::ErrorKind::TimedOut, "connection timed out");
             tokio::time::timeout(me.timeout, me.connect(&uri)).await.map_err(late)?.map(TokioIo::new)
         })
     }

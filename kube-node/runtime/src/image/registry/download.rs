@@ -93,14 +93,14 @@ impl Download {
             return Ok(());
         }
         let _pruned_later = std::fs::remove_file(&self.path);
-        Err(Fault::Content(format!("blob {} has other content", self.digest)))
+        Err(Fault::Content(format!("blob {}: digest mismatch", self.digest)))
     }
 }
 
 fn expectations(blob: &Document) -> Result<(Hasher, u64), Fault> {
     let digest = &blob.digest;
     let hasher = Hasher::expecting(digest)
-        .ok_or_else(|| Fault::Content(format!("unknown kind of digest {digest:?}")))?;
+        .ok_or_else(|| Fault::Content(format!("unsupported digest algorithm {digest:?}")))?;
     Ok((hasher, blob.size.ok_or_else(|| Fault::Content(format!("blob {digest} without a size")))?))
 }
 

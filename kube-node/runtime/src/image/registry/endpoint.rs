@@ -33,7 +33,7 @@ impl Endpoint {
         if rest.contains('@') {
             return Err("an endpoint has credentials in it; they belong under `configs`".to_owned());
         }
-        let bad = || format!("endpoint {url:?} is no http or https URL");
+        let bad = || format!("endpoint {url:?} is not an http or https URL");
         let uri: Uri = format!("https://{rest}").parse().map_err(|_| bad())?;
         let mut endpoint =
             Self::at(uri.authority().filter(|_| uri.query().is_none()).ok_or_else(bad)?.as_str());

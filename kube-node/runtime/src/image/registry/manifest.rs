@@ -54,7 +54,7 @@ impl Repository<'_> {
             };
             digest.clone_from(&document.for_this_machine().ok_or_else(none)?.digest);
         }
-        Err(Fault::Content(format!("more than {MAX_DEPTH} indexes inside each other")))
+        Err(Fault::Content(format!("more than {MAX_DEPTH} nested indexes")))
     }
 
     async fn part(&self, digest: &str) -> Result<Document, Fault> {
@@ -120,11 +120,12 @@ fn said(answer: &Answer) -> Option<String> {
 
 pub(super) fn check(what: &str, body: &[u8], expected: &str) -> Result<(), Fault> {
     let hasher = Hasher::expecting(expected);
-    let mut hasher = hasher.ok_or_else(|| Fault::Content(format!("unknown kind of digest {expected:?}")))?;
+    let mut hasher =
+        hasher.ok_or_else(|| Fault::Content(format!("unsupported digest algorithm {expected:?}")))?;
     hasher.update(body);
     match hasher.matches() {
         true => Ok(()),
-        false => Err(Fault::Content(format!("{what} {expected} has other content"))),
+        false => Err(Fault::Content(format!("{what} {expected}: digest mismatch"))),
     }
 }
 

@@ -95,7 +95,7 @@ impl Transport {
         let place = format!("{}://{}{}", uri.scheme_str().unwrap_or_default(), authority(uri), uri.path());
         let asked = format!("{} request to {place}", request.method());
         let sent = tokio::time::timeout(self.limits.idle, self.client.request(request)).await;
-        let response = sent.map_err(|_| Fault::Broken(format!("{asked}: no answer in time")))?;
+        let response = sent.map_err(|_| Fault::Broken(format!("{asked}: timed out")))?;
         let response = response.map_err(|error| {
             let reason = format!("failed to do request: {asked}: {}", cause(&error));
             match error.is_connect() && !is_reset(&error) {

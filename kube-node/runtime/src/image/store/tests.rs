@@ -115,7 +115,7 @@ async fn content_that_is_not_what_its_digest_says_is_refused() {
     assert!(store.import(&layout).await.is_err());
     fs::remove_file(&blob).unwrap();
     std::os::unix::fs::symlink("/etc/passwd", &blob).unwrap();
-    assert!(store.import(&layout).await.unwrap_err().to_string().contains("leads out"));
+    assert!(store.import(&layout).await.unwrap_err().to_string().contains("escapes the image"));
     assert_eq!(store.list().await.unwrap(), []);
     assert_eq!(fs::read_dir(data.path().join("tmp")).unwrap().count(), 0);
 }

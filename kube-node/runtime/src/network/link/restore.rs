@@ -76,7 +76,7 @@ impl Host {
                 (true, true) => self.forget(range)?,
                 (false, false) => socket
                     .execute_unless((CREATE, unreachable), &[Errno::EXIST])
-                    .map_err(Error::io("add the range's route"))?,
+                    .map_err(Error::io("add the pod CIDR's route"))?,
                 _ => {}
             }
         }

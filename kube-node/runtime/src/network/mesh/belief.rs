@@ -38,7 +38,7 @@ impl<'a> Beliefs<'a> {
         let mut ranges = Vec::new();
         for range in machine.ranges.iter().copied() {
             match self.doubt(machine.address, range) {
-                Some(reason) => refused.push(format!("pod range {range} of node {name}: {reason}")),
+                Some(reason) => refused.push(format!("pod CIDR {range} of node {name}: {reason}")),
                 None => {
                     self.taken.insert(range.network(), range.broadcast());
                     ranges.push(range);
@@ -52,15 +52,15 @@ impl<'a> Beliefs<'a> {
         let inside = |net: &IpNet| net.contains(&IpNet::V4(range));
         let overlaps = |own: &Ipv4Net| own.contains(&range) || range.contains(own);
         if !self.cluster.is_empty() && !self.cluster.iter().any(inside) {
-            Some("it is outside of the cluster's")
+            Some("it is outside the cluster CIDR")
         } else if is_pods(self.cluster, machine) {
-            Some("the node's own address is in the cluster's pod range, where no machine may be")
+            Some("the node's IP is inside the cluster CIDR")
         } else if self.own.iter().any(overlaps) {
-            Some("it overlaps this node's own")
+            Some("it overlaps this node's pod CIDR")
         } else if self.machines.range(range.network()..=range.broadcast()).next().is_some() {
-            Some("a machine's address is in it")
+            Some("it contains a node's IP")
         } else if self.is_taken(range) {
-            Some("another node has it, or a part of it")
+            Some("it overlaps another node's pod CIDR")
         } else {
             None
         }

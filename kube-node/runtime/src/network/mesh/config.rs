@@ -104,7 +104,7 @@ impl MeshConfig {
         let invalid = |text: String| Err(Error::Invalid(text));
         let letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
         if !(1..=15).contains(&self.interface.len()) || !self.interface.bytes().all(letter) {
-            return invalid(format!("interface: {:?} is no name of an interface", self.interface));
+            return invalid(format!("interface: {:?} is not a valid interface name", self.interface));
         }
         if self.vni >= 1 << 24 {
             return invalid(format!("vni: {} is not below 16777216", self.vni));

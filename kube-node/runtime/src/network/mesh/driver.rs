@@ -106,20 +106,20 @@ impl Mesh {
                     tracing::info!(
                         applied.added,
                         applied.removed,
-                        "the routes to other machines' pods changed"
+                        "updated the routes to other nodes' pod CIDRs"
                     );
                 }
                 if applied.refused != last.refused {
                     tracing::warn!(ranges = ?applied.refused, "ignoring untrusted pod CIDRs of nodes");
                 }
                 if applied.foreign != last.foreign {
-                    tracing::warn!(ranges = ?applied.foreign, "somebody else's routes lead to pods of other machines");
+                    tracing::warn!(ranges = ?applied.foreign, "pod CIDRs of other nodes already have routes from another program");
                 }
                 *last = applied;
                 self.config.audit
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot make all routes to other machines' pods, trying again");
+                tracing::warn!(%error, "pod route sync failed, retrying");
                 self.config.retry
             }
         }

@@ -75,7 +75,7 @@ impl Kernel {
                 found = Some(link);
             }
         });
-        asked.map(|()| found).map_err(Error::io(format!("look at interface {index}")))
+        asked.map(|()| found).map_err(Error::io(format!("get interface {index}")))
     }
 
     /// The largest packet of the link that has this address, `None` where none has it, or the loopback interface, by which nothing leaves.
@@ -103,12 +103,12 @@ impl Kernel {
         let made = self.0.execute(vec![(NLM_F_CREATE | NLM_F_EXCL, message::new_tunnel(name, tunnel))]);
         made.map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => Error::Conflict(format!(
-                "another interface of this machine has the tunnel's number {} on UDP port {}",
+                "another interface already uses VNI {} on UDP port {}",
                 tunnel.vni, tunnel.port
             )),
-            _ => Error::io(format!("make the tunnel {name}"))(error),
+            _ => Error::io(format!("create the VXLAN interface {name}"))(error),
         })?;
-        let failed = |error| Error::io(format!("set up the tunnel {name}"))(error);
+        let failed = |error| Error::io(format!("set up the VXLAN interface {name}"))(error);
         let index = self.0.index(name).map_err(failed)?.ok_or_else(|| Error::not_found("interface", name))?;
         let begun = self.0.execute(message::begin(index, tunnel.inner)).map_err(failed);
         if begun.is_err() {

@@ -76,7 +76,7 @@ impl Router {
     ) -> Result<T> {
         let Self { config, table } = self.clone();
         let done = tokio::task::spawn_blocking(move || act(&config, &table)).await;
-        done.map_err(|error| Error::Failed(format!("change the ways between machines: {error}")))?
+        done.map_err(|error| Error::Failed(format!("update the routes between nodes: {error}")))?
     }
 
     /// The largest packet that pods of the machine with this address may send, in bytes, so that it fits every way to other machines.
@@ -131,7 +131,7 @@ fn settle(kernel: &Kernel, name: &str, wanted: Option<&Tunnel>) -> Result<Option
         (Found::Tunnel(index, _), _) => kernel.remove(index)?,
         (Found::Foreign, Some(_)) => {
             return Err(Error::Conflict(format!(
-                "interface {name} is there already, and is no VXLAN tunnel"
+                "interface {name} already exists and is not a VXLAN interface"
             )));
         }
         (Found::Foreign, None) | (Found::Nothing, _) => {}

@@ -43,7 +43,7 @@ impl Table {
             filter::replace(&host, TABLE, &hooks, &wanted.sets, &wanted.rules)?;
         } else if let Err(error) = filter::remove(&host, TABLE) {
             // A kernel without nftables has no table either.
-            tracing::debug!(%error, "cannot look for rules of earlier processes");
+            tracing::debug!(%error, "failed to remove stale nftables rules");
         }
         *applied = Some(wanted);
         Ok(())

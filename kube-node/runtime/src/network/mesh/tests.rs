@@ -133,13 +133,13 @@ fn no_node_draws_others_traffic_to_itself() {
         assert!(plan.refused.len() == 1 && plan.refused[0].contains(reason), "{range}: {:?}", plan.refused);
         assert!(!plan.entries.iter().any(|entry| entry.to_string().contains("192.0.2.12")), "{range}");
     };
-    check("0.0.0.0/0", "range 0.0.0.0/0 of node b: it is outside of the cluster's");
-    check("192.0.2.0/24", "outside of the cluster's");
-    check("10.1.0.0/16", "overlaps this node's own");
-    check("10.1.0.128/25", "overlaps this node's own");
-    check("10.1.1.0/24", "another node has it");
-    check("10.1.1.5/32", "another node has it, or a part of it");
-    check("10.1.0.0/23", "overlaps this node's own");
+    check("0.0.0.0/0", "CIDR 0.0.0.0/0 of node b: it is outside the cluster CIDR");
+    check("192.0.2.0/24", "outside the cluster CIDR");
+    check("10.1.0.0/16", "overlaps this node's pod CIDR");
+    check("10.1.0.128/25", "overlaps this node's pod CIDR");
+    check("10.1.1.0/24", "overlaps another node's pod CIDR");
+    check("10.1.1.5/32", "overlaps another node's pod CIDR");
+    check("10.1.0.0/23", "overlaps this node's pod CIDR");
 }
 
 #[test]
@@ -148,20 +148,24 @@ fn no_node_keeps_others_traffic_from_them() {
     let expected = ["10.1.7.0/24 via 192.0.2.12 on link 2"];
     let plan = planned(Mode::Auto, &format!("{OWN}b 192.0.2.12 10.1.7.0/24\nc 10.1.7.7 10.1.8.0/24"));
     assert_eq!(entries(&plan), expected, "no machine is among the pods");
-    assert!(plan.refused[0].contains("10.1.8.0/24 of node c: the node's own address"), "{:?}", plan.refused);
+    assert!(plan.refused[0].contains("10.1.8.0/24 of node c: the node's IP is inside"), "{:?}", plan.refused);
     // Whatever the younger one is called.
     let mut both = machines(&format!("{OWN}a 192.0.2.11 10.1.7.128/25\nb 192.0.2.12 10.1.7.0/24"));
     both.get_mut("a").unwrap().created = Some(Timestamp::UNIX_EPOCH);
     let plan = planned_of(Mode::Auto, &both);
     assert_eq!(entries(&plan), expected);
-    assert!(plan.refused[0].contains("10.1.7.128/25 of node a: another node has it"), "{:?}", plan.refused);
+    assert!(
+        plan.refused[0].contains("10.1.7.128/25 of node a: it overlaps another node's pod CIDR"),
+        "{:?}",
+        plan.refused
+    );
 }
 
 #[test]
 fn without_a_range_of_the_cluster_machines_still_keep_their_own_addresses() {
     let all = machines(&format!("{OWN}a 192.0.2.11 10.1.1.0/24\nb 192.0.2.12 192.0.2.8/29"));
     let plan = plan(&MeshConfig::new("here"), &all, 1500, way);
-    assert!(plan.refused[0].contains("192.0.2.8/29 of node b: a machine's address is in it"));
+    assert!(plan.refused[0].contains("192.0.2.8/29 of node b: it contains a node's IP"));
 }
 
 fn route(to: &str, via: &str) -> Entry {

@@ -21,7 +21,7 @@ pub(super) fn apply(process: &Process, kept: CapabilitySet) -> Result<()> {
     identify(&process.user).during(|| "change user".into())?;
     set_keep_capabilities(false).during(|| "keep capabilities".into())?;
     if process.no_new_privileges {
-        set_no_new_privs(true).during(|| "refuse new privileges".into())?;
+        set_no_new_privs(true).during(|| "set no_new_privs".into())?;
     }
     set_capabilities(None, wanted.sets).during(|| "set capabilities".into())?;
     clear_ambient_capability_set().during(|| "set ambient capabilities".into())?;

@@ -44,7 +44,7 @@ pub(super) fn populate(root: &Root, devices: &[Device]) -> Result<()> {
 }
 
 fn node(root: &Root, device: &Device) -> Result<()> {
-    let what = || format!("make device {}", device.path.display());
+    let what = || format!("create device {}", device.path.display());
     let kind = match device.kind {
         DeviceKind::Block => FileType::BlockDevice,
         DeviceKind::Character => FileType::CharacterDevice,
@@ -60,7 +60,7 @@ fn node(root: &Root, device: &Device) -> Result<()> {
 }
 
 fn link(root: &Root, path: &Path, target: &str) -> Result<()> {
-    let what = || format!("make link {}", path.display());
+    let what = || format!("create symlink {}", path.display());
     let (folder, name) = root.make_parent(path).during(what)?;
     match symlinkat(target, &folder, name) {
         Err(Errno::EXIST) => Ok(()),

@@ -43,7 +43,7 @@ pub(super) fn run(hooks: &[Hook], state: &State<'_>) -> Result<()> {
         return Ok(());
     }
     let told = serde_json::to_vec(&Told { state, pid: getpid().as_raw_pid() });
-    let told = told.during(|| "describe the container to its hooks".into())?;
+    let told = told.during(|| "serialize the container state for hooks".into())?;
     hooks.iter().try_for_each(|hook| {
         run_one(hook, &told).map_err(|error| format!("error running hook {}: {error}", hook.path.display()))
     })
@@ -51,9 +51,9 @@ pub(super) fn run(hooks: &[Hook], state: &State<'_>) -> Result<()> {
 
 fn run_one(hook: &Hook, state: &[u8]) -> Result<()> {
     // A file and no pipe: nobody has to read it meanwhile, and what the hook leaves running cannot keep it open.
-    let words = memfd_create("hook", MemfdFlags::CLOEXEC).during(|| "make a file for its output".into())?;
+    let words = memfd_create("hook", MemfdFlags::CLOEXEC).during(|| "create a file for its output".into())?;
     let words = File::from(words);
-    let output = || words.try_clone().during(|| "copy a descriptor".into());
+    let output = || words.try_clone().during(|| "duplicate a file descriptor".into());
     let mut command = Command::new(&hook.path);
     command.env_clear().envs(hook.env.iter().filter_map(|entry| entry.split_once('=')));
     if let Some((name, args)) = hook.args.split_first() {
@@ -88,7 +88,7 @@ fn wait(child: &mut Child, seconds: u64) -> Result<ExitStatus> {
         let _ended = child.kill();
     }
     let status = child.wait().during(what)?;
-    if is_late { Err(format!("it took longer than {seconds} s")) } else { Ok(status) }
+    if is_late { Err(format!("timed out after {seconds} s")) } else { Ok(status) }
 }
 
 #[cfg(test)]
@@ -113,6 +113,6 @@ mod tests {
         let error = run(&[hook("echo $WORD; exit 3", None)], &state).unwrap_err();
         assert_eq!(error, "error running hook /bin/sh: exit status: 3: said");
         let error = run(&[hook("read state; while :; do :; done", Some(1))], &state).unwrap_err();
-        assert!(error.ends_with("it took longer than 1 s"), "{error}");
+        assert!(error.ends_with("timed out after 1 s"), "{error}");
     }
 }

@@ -35,7 +35,7 @@ fn null() -> std::io::Result<OwnedFd> {
     let stat = fstat(&tree)?;
     let is_null = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice
         && (major(stat.st_rdev), minor(stat.st_rdev)) == (1, 3);
-    if is_null { Ok(tree) } else { Err(std::io::Error::other("the host's /dev/null is none")) }
+    if is_null { Ok(tree) } else { Err(std::io::Error::other("the host's /dev/null is not the null device")) }
 }
 
 /// Mounts each path, with everything below it, over itself and read-only.

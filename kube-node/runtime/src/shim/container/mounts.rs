@@ -183,7 +183,7 @@ pub(super) fn target(root: &Root, mount: &Mount, kind: Kind) -> Result<OwnedFd> 
     // An image with a link there could otherwise say what the container's own processes read and write as theirs.
     let of_kernel = matches!(mount.kind.as_str(), "proc" | "sysfs") || destination == Path::new("/proc");
     if of_kernel && found.linked {
-        return refuse("is a symbolic link, and must be an ordinary folder");
+        return refuse("is a symbolic link, and must be an ordinary directory");
     }
     let same = |one: rustix::fs::Stat, other: rustix::fs::Stat| {
         (one.st_dev, one.st_ino) == (other.st_dev, other.st_ino)
@@ -195,7 +195,7 @@ pub(super) fn target(root: &Root, mount: &Mount, kind: Kind) -> Result<OwnedFd> 
     let in_proc = fstatfs(&found.fd).during(what)?.f_type == PROC_SUPER_MAGIC;
     let direct = destination.parent() == Some(Path::new("/proc")) && kind == Kind::File && !found.linked;
     if in_proc && !direct && !of_kernel {
-        return refuse("is inside the process file system");
+        return refuse("is inside /proc");
     }
     Ok(found.fd)
 }

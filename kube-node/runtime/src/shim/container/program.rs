@@ -80,11 +80,13 @@ pub(super) fn execute(channel: &Channel, process: &Process, filter: Option<&Filt
     let name = process.args.first().ok_or_else(|| failed("args must not be empty".to_owned()))?;
     let search = process.env.iter().rev().find_map(|entry| entry.strip_prefix("PATH=")).unwrap_or_default();
     let program = find(name, search).map_err(failed)?;
-    let text = |text: &[u8]| CString::new(text).during(|| "argument or variable with a zero byte".into());
+    let text = |text: &[u8]| {
+        CString::new(text).during(|| "argument or environment variable contains a NUL byte".into())
+    };
     let args = process.args.iter().map(|arg| text(arg.as_bytes())).collect::<Result<Vec<_>>>()?;
     let env = process.env.iter().map(|entry| text(entry.as_bytes())).collect::<Result<Vec<_>>>()?;
     let path = text(program.as_os_str().as_bytes())?;
-    channel.send(&Message::Ready).during(|| "tell that all is prepared".into())?;
+    channel.send(&Message::Ready).during(|| "report readiness".into())?;
     // The last thing before the program, so that a profile needs to allow nothing that is only done for it.
     if let Some(filter) = filter {
         install(filter)?;

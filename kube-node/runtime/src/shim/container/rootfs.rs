@@ -61,7 +61,7 @@ pub(super) fn enter(plan: &Plan<'_>) -> Result<Option<terminal::Terminal>> {
     }
     let terminal = furnish(&root, spec)?;
     root.make(&spec.process.cwd, Kind::Folder)
-        .during(|| format!("make working directory {}", spec.process.cwd.display()))?;
+        .during(|| format!("create working directory {}", spec.process.cwd.display()))?;
     masks::protect(&root, &spec.linux.readonly_paths)?;
     masks::mask(&root, &spec.linux.masked_paths)?;
     act_as(|_| 0)?;
@@ -128,7 +128,7 @@ fn furnish(root: &Root, spec: &Spec) -> Result<Option<terminal::Terminal>> {
 
 /// Gives up capabilities and the host's file system, for an empty one that cannot be written; `at` is any folder.
 pub(in crate::shim) fn renounce(at: &Path) -> Result<()> {
-    let what = || "leave the host's file system".to_owned();
+    let what = || "detach the host's root file system".to_owned();
     sys::unshare(Namespaces::NEWNS).during(what)?;
     cut_propagation()?;
     let empty = masks::empty_folder().during(what)?;
@@ -140,7 +140,7 @@ pub(in crate::shim) fn renounce(at: &Path) -> Result<()> {
 /// Nothing mounted here may reach the host; what the host mounts still comes in, for the volumes that want it.
 fn cut_propagation() -> Result<()> {
     mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)
-        .during(|| "keep mounts from the host".into())
+        .during(|| "set the root's mount propagation".into())
 }
 
 /// Makes the mount that `root` is the top of `/`, and drops everything outside.

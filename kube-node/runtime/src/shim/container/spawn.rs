@@ -25,7 +25,7 @@ pub(super) fn spawn<T>(
     outside: impl FnOnce(&Channel) -> Result<T>,
     inside: impl FnOnce(&Channel, T) -> Result<Infallible>,
 ) -> Result<Spawned> {
-    let (ours, theirs) = Channel::pair().during(|| "make a socket pair".into())?;
+    let (ours, theirs) = Channel::pair().during(|| "create a socket pair".into())?;
     let helper = sys::fork(move || {
         if let Err(text) = help(&theirs, outside, inside) {
             // The supervisor waits for the end of all messages, so it is there.
@@ -44,14 +44,14 @@ fn help<T>(
     inside: impl FnOnce(&Channel, T) -> Result<Infallible>,
 ) -> Result<()> {
     // From here on both children run beside processes of the container, or become one: they are not to be looked into.
-    set_dumpable_behavior(DumpableBehavior::NotDumpable).during(|| "hide the process".into())?;
+    set_dumpable_behavior(DumpableBehavior::NotDumpable).during(|| "make the process non-dumpable".into())?;
     let prepared = outside(channel)?;
     let pid = sys::fork(|| {
         let Err(text) = inside(channel, prepared);
         let _sent = channel.send(&Message::Failed(text));
     })
     .during(|| "fork the container's process".into())?;
-    channel.send(&Message::Forked(pid)).during(|| "tell the process id".into())
+    channel.send(&Message::Forked(pid)).during(|| "report the PID".into())
 }
 
 /// What the children have said.
@@ -84,7 +84,7 @@ impl Heard {
         });
         match (self.pid, failure) {
             (Some(pid), None) => Ok(Spawned { pid, terminal: self.terminal }),
-            (None, None) => Err("the process has no id".to_owned()),
+            (None, None) => Err("the process has no PID".to_owned()),
             (pid, Some(text)) => {
                 if let Some(pid) = pid {
                     let _ended = kill_process(pid, Signal::KILL);

@@ -106,7 +106,7 @@ pub(super) fn join_group(hierarchies: &Hierarchies, group: &str, process: &Proce
 
 /// Makes children enter the container's process namespace; this process stays outside.
 fn choose_pid_namespace(spec: &Spec) -> Result<()> {
-    let what = || "enter the process namespace".to_owned();
+    let what = || "enter the PID namespace".to_owned();
     let wanted = spec.linux.namespaces.iter().find(|namespace| namespace.kind == NamespaceKind::Pid);
     match wanted.map(|namespace| &namespace.path) {
         None => Ok(()),

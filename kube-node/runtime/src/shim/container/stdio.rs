@@ -121,9 +121,9 @@ fn connect(streams: [BorrowedFd<'_>; 3], uid: u32) -> io::Result<()> {
 
 /// Begins a session, whose controlling terminal is the standard input if that is a terminal.
 pub(super) fn begin_session(process: &Process) -> Result<()> {
-    setsid().during(|| "begin a session".into())?;
+    setsid().during(|| "create a session".into())?;
     if process.terminal {
-        ioctl_tiocsctty(stdin()).during(|| "take the terminal".into())?;
+        ioctl_tiocsctty(stdin()).during(|| "set the controlling terminal".into())?;
     }
     Ok(())
 }

@@ -27,7 +27,7 @@ pub(super) fn open(root: BorrowedFd<'_>) -> io::Result<Terminal> {
     let is_ptmx = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice
         && (major(stat.st_rdev), minor(stat.st_rdev)) == (5, 2);
     if !is_ptmx {
-        return Err(io::Error::other("/dev/pts/ptmx is no terminal"));
+        return Err(io::Error::other("/dev/pts/ptmx is not a terminal"));
     }
     unlockpt(&master)?;
     // By the master and not by name, which could mean another terminal.

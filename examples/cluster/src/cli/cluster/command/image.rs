@@ -22,7 +22,7 @@ use crate::cli::{Failure, machine};
 pub(super) struct ImageCommand {
     #[command(subcommand)]
     action: Action,
-    /// The data folder of the cluster or the joined node that runs here.
+    /// The data directory of the cluster or joined node on this machine.
     #[arg(long, global = true, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
     data_dir: PathBuf,
 }
@@ -36,7 +36,7 @@ enum Action {
         #[arg(default_value = "-", value_name = "FILE")]
         files: Vec<PathBuf>,
     },
-    /// Print the images.
+    /// List images.
     #[command(visible_alias = "ls")]
     List,
     /// Remove images with all their names. Containers made from them keep running.
@@ -127,7 +127,7 @@ impl ImageCommand {
         let dir = self.data_dir.display();
         at_socket(&self.data_dir, |path| UnixStream::connect(path)).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
-                format!("no node with real containers runs in {dir}: start it first, or name its folder with --data-dir (as root, if it runs as root)")
+                format!("no node with real containers is running in {dir}: start it first, or set --data-dir (as root, if it runs as root)")
             }
             _ => format!("{dir}: {error}"),
         })

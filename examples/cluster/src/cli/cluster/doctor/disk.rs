@@ -17,7 +17,7 @@ fn place(flags: &Flags) -> &Path {
 }
 
 pub(super) fn check(flags: &Flags) -> Vec<Finding> {
-    let (place, elsewhere) = (place(flags), "name a folder on another file system with --data-dir");
+    let (place, elsewhere) = (place(flags), "set --data-dir to a directory on another file system");
     let (space, kind) = match statvfs(place).and_then(|space| Ok((space, statfs(place)?))) {
         Ok(found) => found,
         Err(error) => return vec![Finding::failure(format!("{}: {error}", place.display()), elsewhere)],

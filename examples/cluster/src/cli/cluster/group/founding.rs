@@ -29,7 +29,7 @@ pub(in crate::cli::cluster) async fn ask(dir: &Path, admin: &Client) -> Result<S
         node.labels()
             .get(LABEL)
             .map(drop)
-            .ok_or_else(|| format!("the static pods of {} do not work", seat.node).into())
+            .ok_or_else(|| format!("the static pods of {} are not working", seat.node).into())
     })
     .await?;
     Ok(seat)
@@ -82,7 +82,10 @@ pub(super) fn check(flags: &Flags) -> Result<(), String> {
             flags.encryption.encryption_provider_config.is_some(),
             "cannot be used with --encryption-provider-config",
         ),
-        (flags.advertise_address().is_loopback(), "needs an address that they reach: name it with --node-ip"),
+        (
+            flags.advertise_address().is_loopback(),
+            "needs an address that the other machines can reach: set --node-ip",
+        ),
     ];
     let obstacle = obstacles.iter().find(|(is_there, _)| *is_there);
     obstacle.map_or(Ok(()), |(_, why)| Err(format!("a control plane on several machines {why}")))

@@ -17,7 +17,7 @@ use crate::cli::{Failure, kubeconfig};
 /// Below `pki`. With these each machine signs its own certificates.
 const FILES: [&str; 7] =
     ["ca.crt", "ca.key", "sa.key", "front-proxy/ca.crt", "front-proxy/ca.key", "etcd/ca.crt", "etcd/ca.key"];
-const ADVICE: &str = "`cluster token create --print-join-command --control-plane` prints what to type; only its latest line counts";
+const ADVICE: &str = "run `cluster token create --print-join-command --control-plane`; only the latest command it printed is valid";
 
 /// What these files hold.
 #[derive(Default, Serialize, Deserialize)]
@@ -31,8 +31,7 @@ impl Keys {
         let mut keys = Self::default();
         for (file, text) in FILES.iter().zip(&mut keys.0) {
             let path = dir.join("pki").join(file);
-            let missing =
-                |error| format!("{}: {error}. Is this a machine of the control plane?", path.display());
+            let missing = |error| format!("{}: {error}. Is this a control plane node?", path.display());
             *text = std::fs::read_to_string(&path).map_err(missing)?;
         }
         Ok(keys)
@@ -64,10 +63,10 @@ impl Keys {
     ) -> Result<(Self, Seat), Failure> {
         founding::check(flags)?;
         let secret = objects::namespaced::<Secret>(newcomer, "kube-system").get_opt(Self::SECRET).await?;
-        let secret = secret.ok_or_else(|| format!("the cluster hands out no keys: {ADVICE}"))?;
+        let secret = secret.ok_or_else(|| format!("the cluster has not published its keys: {ADVICE}"))?;
         let opened = key.open(STANDARD.decode(secret.data["data"]["sealed"].as_str().unwrap_or_default())?);
-        let opened =
-            opened.ok_or_else(|| format!("--certificate-key does not open the cluster's keys: {ADVICE}"))?;
+        let opened = opened
+            .ok_or_else(|| format!("--certificate-key does not decrypt the cluster's keys: {ADVICE}"))?;
         let (keys, sponsor): (Self, Seat) = serde_json::from_slice(&opened)?;
         Ok((keys, sponsor.next(node, flags.node_ip())))
     }

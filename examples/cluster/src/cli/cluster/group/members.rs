@@ -56,7 +56,7 @@ impl Members {
             Some(own) if own.name.is_empty() => Ok(()),
             Some(Member { name, id, .. }) => {
                 let (address, id) = (self.seat.address, id.parse::<u64>()?);
-                Err(format!("the store has a member {name} at {address} already: `etcdctl member remove {id:x}` if that machine is gone").into())
+                Err(format!("etcd already has a member {name} at {address}: run `etcdctl member remove {id:x}` if that machine is gone").into())
             }
         }
     }
@@ -66,7 +66,7 @@ impl Members {
         let (at, own_url) = (self.seat.sponsor.unwrap_or(self.seat.address), self.seat.peer_url());
         patiently(|| async {
             match self.own(at).await?.filter(|own| !own.name.is_empty()) {
-                None => Err(format!("the store has not heard from its member at {own_url}").into()),
+                None => Err(format!("the etcd member at {own_url} has not started").into()),
                 Some(own) if own.is_learner => {
                     self.call(at, "promote", json!({"ID": own.id})).await.map(drop)
                 }
@@ -112,8 +112,8 @@ impl Members {
         let (url, method) = (url(at, CLIENTS), format!("cluster/member/{verb}"));
         let server = Server::new(&url, Some(&self.tls))?;
         let answer = tokio::time::timeout(PATIENCE, server.call(&method, &request)).await;
-        let answer = answer.unwrap_or_else(|_| Err("no answer in time".into()));
-        Ok(answer.map_err(|error| format!("the store at {url}: {error}"))?)
+        let answer = answer.unwrap_or_else(|_| Err("request timed out".into()));
+        Ok(answer.map_err(|error| format!("etcd at {url}: {error}"))?)
     }
 }
 
@@ -121,8 +121,8 @@ impl Members {
 fn of_majority(others: &[Option<IpAddr>]) -> Result<IpAddr, String> {
     let (all, there) = (others.len(), others.iter().flatten().count());
     others.iter().flatten().next().copied().filter(|_| there > all / 2).ok_or_else(|| match all {
-        0 => "it is the last machine of the control plane".to_owned(),
-        _ => format!("the store would stop, with {there} of its {all} other members answering"),
+        0 => "it is the last control plane node".to_owned(),
+        _ => format!("etcd would lose quorum: only {there} of its {all} other members are reachable"),
     })
 }
 

@@ -23,7 +23,7 @@ impl CertificateKey {
         let seal = |key: LessSafeKey| {
             key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text).ok()
         };
-        self.cipher().and_then(seal).ok_or("the keys cannot be sealed")?;
+        self.cipher().and_then(seal).ok_or("failed to encrypt the keys")?;
         Ok([&nonce, text.as_slice()].concat())
     }
 
@@ -45,7 +45,7 @@ impl CertificateKey {
 
 fn random<const N: usize>() -> Result<[u8; N], Failure> {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| "this machine gives no random numbers")?;
+    SystemRandom::new().fill(&mut bytes).map_err(|_| "failed to generate random bytes")?;
     Ok(bytes)
 }
 

@@ -50,7 +50,7 @@ fn reconcile(flags: &Flags, told: &mut Vec<String>) -> Result<(), Failure> {
     let host = ranges::networks(flags)?;
     let conflicts = ranges::conflicts(ranges::of(flags), &host);
     for conflict in conflicts.iter().filter(|conflict| !told.contains(conflict)) {
-        tracing::warn!("{conflict}: a pod or Service there hides the neighbour with the same address");
+        tracing::warn!("{conflict}: a pod or Service IP there shadows the host with the same address");
     }
     *told = conflicts;
     if runs_pods(flags) {
@@ -97,7 +97,7 @@ pub(in crate::cli::cluster) async fn moved(flags: &Flags) -> String {
 
 fn obstacle(flags: &Flags) -> Option<&'static str> {
     match Seat::read(&flags.data_dir) {
-        Ok(Some(_)) => Some("the other machines of the control plane know it by the old one"),
-        _ => (flags.store == Store::Memory).then_some("a store in memory does not outlive a restart"),
+        Ok(Some(_)) => Some("the other control plane nodes know it by the old one"),
+        _ => (flags.store == Store::Memory).then_some("an in-memory store does not survive a restart"),
     }
 }

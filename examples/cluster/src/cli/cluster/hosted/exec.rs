@@ -45,9 +45,7 @@ fn tool(command: &[String]) -> Result<&str> {
     }
     let only_asks = !arguments.is_empty() && arguments.iter().all(|word| QUESTIONS.contains(&word.as_str()));
     if name != "etcdctl" && !only_asks {
-        return failed(format!(
-            "{program:?} runs already, as a part of `cluster`: it can only be asked for --help"
-        ));
+        return failed(format!("{program:?} is already running inside `cluster`: only --help is supported"));
     }
     Ok(name)
 }
@@ -120,8 +118,8 @@ mod tests {
         for (line, why) in [
             ("sh", "executable file not found in $PATH"),
             ("", "no command"),
-            ("kube-apiserver", "runs already"),
-            ("kube-scheduler --help --write-config-to=/x", "runs already"),
+            ("kube-apiserver", "is already running"),
+            ("kube-scheduler --help --write-config-to=/x", "is already running"),
         ] {
             let error = asked(line).expect_err(line);
             assert!(error.contains(why), "{line}: {error}");

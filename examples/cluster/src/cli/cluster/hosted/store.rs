@@ -28,7 +28,7 @@ pub(in crate::cli::cluster) async fn serve(
     let place = match etcd_member::listen(URL, Some(&etcd_member::mutual_tls(&identity, &ca)?)).await {
         Ok(place) => vec![place],
         Err(error) => {
-            progress.say(&format!("  etcdctl can't ask this store: {error}"));
+            progress.say(&format!("  etcdctl cannot connect to this store: {error}"));
             Vec::new()
         }
     };

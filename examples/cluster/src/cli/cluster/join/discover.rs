@@ -21,8 +21,9 @@ use crate::cli::cluster::{objects, record};
 use crate::cli::{Failure, client, kubeconfig, machine, node_identity, reach};
 
 /// How to get what is typed here.
-const ADVICE: &str = "`cluster token create --print-join-command` on the first machine prints what to type";
-const FIREWALL: &str = "Does the cluster run there, and does a firewall let its port through?";
+const ADVICE: &str =
+    "run `cluster token create --print-join-command` on the first machine to get the command";
+const FIREWALL: &str = "Is the cluster running there, and is its port open in the firewall?";
 const INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 /// Whoever answers may be anybody.
 const MOST_INFO: usize = 1 << 20;
@@ -33,7 +34,7 @@ pub(super) async fn discover(flags: &JoinFlags) -> Result<Joined, Failure> {
     let (Some(address), Some(token), Some(hash)) = (&flags.address, &flags.token, &flags.ca_hash) else {
         let dir = flags.data_dir.display();
         return Err(format!(
-            "{dir} has joined no cluster yet, which takes an address, a token and a hash: {ADVICE}"
+            "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
         )
         .into());
     };
@@ -66,7 +67,7 @@ pub(super) async fn again(joined: Joined, flags: &JoinFlags) -> Result<Joined, F
     match known(&typed, &joined.ca).await {
         Ok(info) => joined.server = info.server,
         // What is typed may be of the first time, as in a unit of systemd.
-        Err(error) => tracing::warn!("{}; going on with {}", reach::explained(&*error), joined.server),
+        Err(error) => tracing::warn!("{}; continuing with {}", reach::explained(&*error), joined.server),
     }
     Ok(joined)
 }
@@ -102,8 +103,11 @@ pub(super) async fn identity(
     let connect = move |config| Ok(servers.client(config));
     node_identity::obtain_with(&own, bootstrap, &config, connect).await.map_err(|error| {
         let why = reach::explained(&*error);
-        format!("the node {} gets no certificate from {}: {why}. {ADVICE}", joined.node_name, joined.server)
-            .into()
+        format!(
+            "node {} failed to get a client certificate from {}: {why}. {ADVICE}",
+            joined.node_name, joined.server
+        )
+        .into()
     })
 }
 
@@ -124,7 +128,7 @@ fn url(address: &str) -> Result<String, Failure> {
     let is_whole =
         |uri: &http::Uri| uri.port_u16().is_some() || uri.authority().map(|all| all.as_str()) == uri.host();
     let uri = uri.filter(is_whole);
-    let uri = uri.ok_or_else(|| format!("{address:?} is no address of a machine, as 192.0.2.1:6443"))?;
+    let uri = uri.ok_or_else(|| format!("{address:?} is not a valid address, such as 192.0.2.1:6443"))?;
     let port = uri.port_u16().unwrap_or(6443);
     Ok(format!("https://{}:{port}", uri.host().unwrap_or_default()))
 }
@@ -139,7 +143,8 @@ fn check_name(name: &str) -> Result<(), Failure> {
     if name.len() <= 253 && name.split('.').all(is_part) {
         return Ok(());
     }
-    Err(format!("{name:?} is no name of a node, which has small letters, digits, - and dots: choose one with --node-name").into())
+    Err(format!("{name:?} is not a valid node name (lowercase letters, digits, - and dots): set --node-name")
+        .into())
 }
 
 /// Reads what the server publishes for everybody.
@@ -152,17 +157,19 @@ async fn published(server: &str, config: Config) -> Result<BTreeMap<String, Stri
     let asked = reach::client(config)?.send(Request::get(INFO).body(Body::empty())?).await;
     let answer = asked.map_err(|error| format!("{}. {FIREWALL}", reach::explained(&error)))?;
     if answer.status() != StatusCode::OK {
-        return Err(format!("{server} publishes no cluster-info for newcomers ({})", answer.status()).into());
+        return Err(
+            format!("{server} does not publish the cluster-info ConfigMap ({})", answer.status()).into()
+        );
     }
     let body = Limited::new(answer.into_body(), MOST_INFO).collect().await?.to_bytes();
-    let map: Value = serde_json::from_slice(&body).map_err(|_| format!("{server} is no API server"))?;
+    let map: Value = serde_json::from_slice(&body).map_err(|_| format!("{server} is not an API server"))?;
     Ok(serde_json::from_value(map["data"].clone()).unwrap_or_default())
 }
 
 fn distrust(server: &str, why: &DiscoveryError) -> Failure {
     let advice = match why {
         DiscoveryError::WrongAuthority { .. } => {
-            "This is another cluster than the one that the hash is of, or somebody is in between"
+            "Either the CA hash belongs to another cluster, or the connection is being intercepted"
         }
         _ => ADVICE,
     };
@@ -179,8 +186,7 @@ pub(super) async fn newcomer(server: &str, ca: &str, token: &BootstrapToken) -> 
 }
 
 fn told(server: &str, error: Failure) -> Failure {
-    format!("{server} tells this token nothing of its cluster: {}. {ADVICE}", reach::explained(&*error))
-        .into()
+    format!("token discovery at {server} failed: {}. {ADVICE}", reach::explained(&*error)).into()
 }
 
 /// A second machine of the same name would take the first one's pods.

@@ -28,7 +28,7 @@ pub(super) async fn drain(client: &Client, node: &str, patience: Duration) -> Re
         if began.elapsed() >= patience {
             let names: Vec<_> = left.iter().map(name).collect();
             return Err(format!(
-                "these pods do not go: {}. A PodDisruptionBudget may hold them. The node takes no new ones until `kubectl uncordon {node}`",
+                "failed to evict pods: {}. A PodDisruptionBudget may be blocking them. The node stays cordoned until `kubectl uncordon {node}`",
                 names.join(", ")
             )
             .into());

@@ -61,7 +61,7 @@ pub(super) async fn vacate(
     let (held, mut progress) = (StateDir::open(&flags.data_dir).ok(), Progress::new());
     // Without its agent nothing ends in good order, and others' pods come in the place of these once the node is gone.
     if let (None, Some(client)) = (&held, &client) {
-        progress.say(&format!("moving the pods of {name} elsewhere"));
+        progress.say(&format!("draining node {name}"));
         unless_forced(flags, server, drain(client, name, Duration::from_secs(flags.timeout)).await)?;
         progress.ready("pods", "none is left");
     }
@@ -97,10 +97,10 @@ pub(super) fn unless_forced<T>(
     let why = reach::explained(&*error);
     if !flags.force {
         return Err(
-            format!("the machine is still a node of {server}: {why} (--force leaves all the same)").into()
+            format!("the machine is still a node of {server}: {why} (use --force to leave anyway)").into()
         );
     }
-    Progress::new().say(&format!("  going on: {why}"));
+    Progress::new().say(&format!("  continuing: {why}"));
     Ok(None)
 }
 
@@ -108,7 +108,7 @@ pub(super) fn unless_forced<T>(
 async fn stop(dir: &Path) -> Result<StateDir, Failure> {
     let process =
         holder(dir).ok_or_else(|| format!("another process uses {}: stop it first", dir.display()))?;
-    kill_process(process, Signal::TERM).map_err(|error| format!("ending the node's agent: {error}"))?;
+    kill_process(process, Signal::TERM).map_err(|error| format!("stopping the kubelet: {error}"))?;
     let began = Instant::now();
     loop {
         match StateDir::open(dir) {

@@ -36,14 +36,15 @@ pub(super) async fn run(flags: JoinFlags, shutdown: CancellationToken) -> Result
     let dir = flags.data_dir.clone();
     if dir.join("pki/ca.key").exists() && Joined::read(&dir)?.is_none() {
         return Err(format!(
-            "{} belongs to a cluster of this machine's own: name another folder with --data-dir",
+            "{} belongs to this machine's own cluster: set --data-dir to another directory",
             dir.display()
         )
         .into());
     }
     let _ours = StateDir::open(&dir)?;
     let start = async |parts: &mut Parts, progress: &mut Progress| start(&flags, parts, progress).await;
-    let farewell = "stopping; containers go on, and `cluster join` with the same --data-dir adopts them";
+    let farewell =
+        "stopping; containers keep running, and `cluster join` with the same --data-dir adopts them";
     lifecycle::live(shutdown, start, |_| farewell.to_owned()).await
 }
 
@@ -57,7 +58,7 @@ async fn start(flags: &JoinFlags, parts: &mut Parts, progress: &mut Progress) ->
         false => as_node(joined.clone(), flags, parts, progress).await?,
     }
     progress.say(&format!(
-        "\n  This machine is the node {} of {}.\n\n  Ctrl-C stops its agent; its containers go on, and `cluster join` adopts them. `cluster leave` takes it out.",
+        "\n  This machine is the node {} of {}.\n\n  Ctrl-C stops the kubelet; containers keep running, and `cluster join` adopts them. `cluster leave` removes the node.",
         joined.node_name, joined.server,
     ));
     joined.flags(&flags.data_dir)
@@ -120,7 +121,7 @@ fn forget_token(flags: &JoinFlags) {
         return;
     }
     let error = start_again(["join".into(), "--data-dir".into(), flags.data_dir.clone().into()]);
-    tracing::warn!(%error, "the token stays among the arguments of this process");
+    tracing::warn!(%error, "failed to remove the bootstrap token from the process arguments");
 }
 
 /// The flags of the node in this folder, if it has joined a cluster.

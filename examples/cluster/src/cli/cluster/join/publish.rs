@@ -65,7 +65,7 @@ pub(in crate::cli::cluster) fn publish(
     // Of several machines, the one that leads names itself.
     let public = Seat::read(&flags.data_dir)?.is_none().then_some(info);
     let (client, shutdown) = (control_plane.admin(), parts.shutdown.clone());
-    parts.spawn("what newcomers are told", async move {
+    parts.spawn("cluster-info publisher", async move {
         shutdown.run_until_cancelled(written(&client, (public.as_ref(), &settings))).await;
         Ok::<_, Failure>(())
     });

@@ -63,7 +63,7 @@ fn put_aside(flags: &Flags) -> Result<(), Failure> {
     }
     let aside = aside.display();
     Progress::new().say(&format!(
-        "  it is a member of the store until `etcdctl member remove`; its copy and the keys are in {aside}"
+        "  it remains an etcd member until `etcdctl member remove`; its data and the keys are in {aside}"
     ));
     Ok(())
 }

@@ -49,8 +49,8 @@ impl Servers {
             made = client.as_ref().ok().map(|client| (url.clone(), client.clone()));
             async move {
                 let answer = left.run_until_cancelled(client?.send(request)).await;
-                let answer =
-                    answer.ok_or_else(|| format!("no answer from {url}: another server takes over"))??;
+                let answer = answer
+                    .ok_or_else(|| format!("no answer from {url}: failing over to another API server"))??;
                 let end = Box::pin(left.cancelled_owned());
                 Ok::<_, Failure>(answer.map(|body| StreamBody::new(BodyStream::new(body).take_until(end))))
             }
@@ -69,7 +69,7 @@ impl Servers {
         }
         let asked: FuturesUnordered<_> = others.into_iter().map(|url| self.if_ready(url)).collect();
         if let Some(next) = asked.filter_map(std::future::ready).next().await {
-            tracing::warn!("the API server at {used} is not ready: going on with {next}");
+            tracing::warn!("the API server at {used} is not ready: failing over to {next}");
             std::mem::replace(&mut *self.used.lock(), (next, CancellationToken::new())).1.cancel();
         }
     }

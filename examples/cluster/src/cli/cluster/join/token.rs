@@ -28,31 +28,32 @@ const PAUSE: Duration = Duration::from_millis(25);
 /// What can be done about tokens.
 #[derive(Subcommand, Clone, Debug)]
 pub(in crate::cli::cluster) enum TokenCommand {
-    /// Make a token and print it.
+    /// Create a bootstrap token and print it.
     Create {
-        /// For how long it is good, as 30m or 24h; 0 for ever.
+        /// The token's lifetime, such as 30m or 24h; 0 never expires.
         #[arg(long, default_value = "24h", value_parser = lifetime, value_name = "TIME")]
         ttl: SignedDuration,
-        /// What it is for.
+        /// A description of the token's purpose.
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
-        /// Print the whole line that makes another machine a node.
+        /// Print the full `cluster join` command.
         #[arg(long)]
         print_join_command: bool,
-        /// Let that line make it a machine of the control plane. The first time, this machine starts its roles anew, as static pods.
+        /// Print a command that joins a control plane node. The first time, this machine restarts its control plane as static
+        /// pods.
         #[arg(long, requires = "print_join_command")]
         control_plane: bool,
         #[command(flatten)]
         of: Administrator,
     },
-    /// Print all tokens.
+    /// List bootstrap tokens.
     List {
         #[command(flatten)]
         of: Administrator,
     },
-    /// Delete a token. Machines that have joined with it stay.
+    /// Delete a bootstrap token. Nodes that joined with it are not affected.
     Delete {
-        /// The token, or the part before the dot.
+        /// The token, or its ID (the part before the dot).
         #[arg(value_name = "TOKEN")]
         token: String,
         #[command(flatten)]
@@ -63,7 +64,7 @@ pub(in crate::cli::cluster) enum TokenCommand {
 /// Whose tokens.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli::cluster) struct Administrator {
-    /// The cluster's data folder.
+    /// The cluster's data directory.
     #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
     data_dir: PathBuf,
     /// The administrator's kubeconfig [default: DATA_DIR/admin.kubeconfig].
@@ -76,7 +77,10 @@ impl Administrator {
         let kubeconfig = self.kubeconfig.clone().unwrap_or_else(|| self.data_dir.join("admin.kubeconfig"));
         if !kubeconfig.exists() {
             let file = kubeconfig.display();
-            return Err(format!("{file} does not exist: on the machine that the cluster runs on, name its administrator's with --kubeconfig").into());
+            return Err(format!(
+                "{file} does not exist: on a control plane node, pass the admin kubeconfig with --kubeconfig"
+            )
+            .into());
         }
         client::from_kubeconfig(&kubeconfig).await
     }
@@ -86,7 +90,7 @@ fn lifetime(text: &str) -> Result<SignedDuration, String> {
     let read = if text == "0" { Ok(SignedDuration::ZERO) } else { text.parse::<SignedDuration>() };
     read.ok()
         .filter(|time| !time.is_negative())
-        .ok_or_else(|| "expected a time as 30m or 24h, or 0".to_owned())
+        .ok_or_else(|| "expected a duration such as 30m or 24h, or 0".to_owned())
 }
 
 impl TokenCommand {
@@ -152,7 +156,7 @@ async fn create(
         }
         tokio::time::sleep(PAUSE).await;
     }
-    Err("the cluster has not signed kube-public/cluster-info with the new token: do its controllers run?"
+    Err("kube-public/cluster-info has not been signed with the new token: is kube-controller-manager running?"
         .into())
 }
 
@@ -163,7 +167,7 @@ fn join_line(data: &Value, token: &BootstrapToken) -> Result<String, Failure> {
     let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
     if host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
         return Err(format!(
-            "the API server is at {server}, where no other machine reaches it: start the cluster with --advertise-address"
+            "the API server is at {server}, which other machines cannot reach: start the cluster with --advertise-address"
         )
         .into());
     }

@@ -57,7 +57,7 @@ pub(super) fn choose(typed: [Option<IpNet>; 3], host: &HostNetwork) -> Result<Ra
         let substitutes = POOLS.iter().flat_map(|pool| pool.subnets(kind.length).into_iter().flatten());
         let found = typed.or_else(|| [kind.default].into_iter().chain(substitutes).find(is_free));
         *range = found.ok_or_else(|| {
-            format!("no private range is free for {}: name one with --{}", kind.users, kind.flag)
+            format!("no private range is free for {}: set one with --{}", kind.users, kind.flag)
         })?;
         taken.push(*range);
     }
@@ -72,7 +72,7 @@ fn refuse_typed(typed: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), Str
         let other = other.map(|(flag, range)| format!("--{flag} {range}"));
         if let Some(other) = other.or_else(|| Some(format!("this machine's {}", host.overlap(*range)?))) {
             return Err(format!(
-                "--{flag} {range} overlaps {other}: name another range, or leave the flag out to get a free one"
+                "--{flag} {range} overlaps {other}: choose another CIDR, or omit the flag to get a free one"
             ));
         }
     }

@@ -20,14 +20,14 @@ const PROGRAM: &str = "/usr/local/bin/cluster";
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceCommand {
-    /// Copy this program to /usr/local/bin, and run it from a unit of systemd, now and at every boot. On a machine that has joined a cluster the unit
-    /// runs `cluster join`. Run it again to change the flags or to upgrade.
+    /// Copy this program to /usr/local/bin and run it as a systemd service, now and at every boot. On a machine that has joined a
+    /// cluster the unit runs `cluster join`. Run it again to change the flags or to upgrade.
     Install {
         /// The flags that `cluster` is to be started with.
         #[arg(allow_hyphen_values = true, trailing_var_arg = true, value_name = "FLAGS")]
         flags: Vec<String>,
     },
-    /// Stop and remove the unit. Containers go on and the state stays; `cluster --clean` ends them.
+    /// Stop and remove the unit. Containers keep running and the state is kept; `cluster --clean` stops them.
     Uninstall,
 }
 
@@ -37,7 +37,7 @@ impl ServiceCommand {
             return Err("this machine was not booted by systemd".into());
         }
         if !machine::is_root() {
-            return Err("only root can install or remove a unit of systemd".into());
+            return Err("only root can install or remove a systemd unit".into());
         }
         match (self, installed()?) {
             (Self::Install { flags }, _) => install(flags).await,
@@ -112,10 +112,11 @@ async fn refuse_other_process(dir: &Path) -> Result<(), Failure> {
     };
     match systemctl(&["show", "--property=MainPID", "--value", NAME]).await?.trim() == holder {
         true => Ok(()),
-        false => {
-            Err(format!("process {holder} uses {}: stop it first; its containers go on", dir.display())
-                .into())
-        }
+        false => Err(format!(
+            "process {holder} uses {}: stop it first; its containers keep running",
+            dir.display()
+        )
+        .into()),
     }
 }
 

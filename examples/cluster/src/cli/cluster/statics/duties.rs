@@ -89,7 +89,10 @@ impl Duties {
 
 async fn written<F: Future<Output = Result<(), Failure>>>(write: impl Fn() -> F) {
     while let Err(error) = write().await {
-        tracing::warn!("cannot tell the cluster of this machine: {}", reach::explained(&*error));
+        tracing::warn!(
+            "failed to publish this machine's cluster configuration: {}",
+            reach::explained(&*error)
+        );
         tokio::time::sleep(RETRY).await;
     }
 }

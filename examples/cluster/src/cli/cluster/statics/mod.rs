@@ -84,7 +84,7 @@ async fn bring_up(
     }
     let logs = flags.data_dir.join("logs");
     let silent =
-        |_| format!("the control plane does not answer; what its containers say is below {}", logs.display());
+        |_| format!("the control plane is not responding; see its container logs under {}", logs.display());
     tokio::time::timeout(PATIENCE, agent).await.map_err(silent)?
 }
 

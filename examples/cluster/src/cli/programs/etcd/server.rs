@@ -49,7 +49,7 @@ pub(crate) async fn serve(settings: Settings, shutdown: CancellationToken) -> Re
             serve_on(settings, kube_store::engine::RocksDbEngine::open, listeners, shutdown).await
         }
         EngineKind::Memory if settings.in_group() => {
-            Err("--engine memory: a member of a group needs a disk".into())
+            Err("--engine memory: a cluster member needs a disk".into())
         }
         EngineKind::Memory => {
             let store = Arc::new(MemoryStore::with_config(config(&settings)?)?);
@@ -71,7 +71,7 @@ async fn serve_on<E: Engine>(
     // Serving none of the keys that are in there would be worse than serving nothing.
     if ETCDS.iter().any(|path| dir.join(path).exists()) {
         return Err(format!(
-            "{named} is a folder of etcd's: save a snapshot of it, and fill another one by `kube-store snapshot restore`"
+            "{named} is an etcd data directory: save a snapshot of it, and restore that into another with `kube-store snapshot restore`"
         )
         .into());
     }

@@ -7,7 +7,7 @@ use kube_store::{EmbeddedStore, SnapshotCheck};
 
 use crate::cli::Failure;
 
-/// Works on snapshots.
+/// Manages snapshots.
 #[derive(Debug, Parser)]
 #[command(version)]
 pub(crate) struct Arguments {
@@ -17,7 +17,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Part {
-    /// Works on snapshots.
+    /// Manages snapshots.
     Snapshot {
         /// Which way.
         #[command(subcommand)]
@@ -27,17 +27,17 @@ enum Part {
 
 #[derive(Debug, Subcommand)]
 enum Snapshot {
-    /// Fills a new data folder from a snapshot of etcd's or ours (`etcdctl snapshot save`).
+    /// Restores a snapshot from etcd or kube-store (`etcdctl snapshot save`) into a new data directory.
     Restore {
         /// The snapshot.
         file: PathBuf,
-        /// The folder to fill.
+        /// The data directory to create.
         #[arg(long, default_value = "default.etcd", value_name = "DIR")]
         data_dir: PathBuf,
-        /// Take a database file that has no checksum, or a wrong one.
+        /// Accept a database file with a missing or wrong checksum.
         #[arg(long)]
         skip_hash_check: bool,
-        /// What is to keep the data.
+        /// The storage engine.
         #[arg(long, value_enum, default_value_t = Engine::Embedded)]
         engine: Engine,
     },

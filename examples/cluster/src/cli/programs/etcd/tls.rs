@@ -108,7 +108,7 @@ impl TlsFiles {
     }
 
     fn authorities(&self) -> Result<Vec<CertificateDer<'static>>, Failure> {
-        certificates(self.authority.as_ref().ok_or("the authority's certificates are not given")?)
+        certificates(self.authority.as_ref().ok_or("no trusted CA is configured")?)
     }
 
     /// When each file was changed last.
@@ -187,7 +187,7 @@ fn watch<T: Send + Sync + 'static>(
                         tracing::info!("reloaded TLS certificates");
                         sender.send_replace(config);
                     }
-                    Err(error) => tracing::warn!(%error, "changed certificates are not used"),
+                    Err(error) => tracing::warn!(%error, "failed to reload TLS certificates"),
                 }
             }
         };

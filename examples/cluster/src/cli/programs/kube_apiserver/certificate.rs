@@ -17,7 +17,7 @@ pub(super) struct Certificate {
         required_unless_present = "cert_dir"
     )]
     tls_cert_file: Option<PathBuf>,
-    /// Its private key, PEM.
+    /// The private key for --tls-cert-file, PEM.
     #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
     tls_private_key_file: Option<PathBuf>,
     /// Without --tls-cert-file: where apiserver.crt and apiserver.key are. If they are missing, they are made with a CA of their own, ca.crt.

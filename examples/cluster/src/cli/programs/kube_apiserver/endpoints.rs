@@ -6,11 +6,11 @@ use kube_api::EndpointReconciler;
 /// Which servers the Service `kubernetes` leads to.
 #[derive(Args)]
 pub(crate) struct EndpointFlags {
-    /// Which servers the Service `kubernetes` leads to: those that renew a lease in the store, as many as --apiserver-count says, or those that
-    /// somebody else names.
+    /// How the endpoints of the Service `kubernetes` are reconciled: from leases in the store, from --apiserver-count, or not at
+    /// all.
     #[arg(long, value_enum, default_value_t = Reconciler::Lease, value_name = "TYPE")]
     endpoint_reconciler_type: Reconciler,
-    /// How many servers there are, for --endpoint-reconciler-type=master-count.
+    /// The number of API servers, for --endpoint-reconciler-type=master-count.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..), value_name = "NUMBER")]
     apiserver_count: u16,
 }

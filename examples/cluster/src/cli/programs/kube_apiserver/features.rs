@@ -16,8 +16,8 @@ pub(crate) struct FeatureFlags {
     /// Turns APIs on or off: storagemigration.k8s.io/v1beta1=true, batch/v1/cronjobs=false, api/alpha=false.
     #[arg(long, value_delimiter = ',', value_name = "SETTINGS")]
     runtime_config: Vec<String>,
-    /// Which fields that are not stable are kept, as ContainerStopSignals=true; CBORServingAndStorage=true serves CBOR. Kinds need only
-    /// --runtime-config.
+    /// Feature gates for alpha and beta fields, such as ContainerStopSignals=true; CBORServingAndStorage=true serves CBOR. Kinds
+    /// need only --runtime-config.
     #[arg(long, value_delimiter = ',', value_name = "GATES")]
     feature_gates: Vec<String>,
 }

@@ -32,7 +32,7 @@ use crate::cli::{Failure, machine, stock_flags};
 #[derive(Parser)]
 #[command(name = "kube-apiserver", version)]
 pub(crate) struct Flags {
-    /// The members of the etcd cluster (or of kube-store) that keeps the objects; without any they are kept in memory.
+    /// The etcd (or kube-store) endpoints; without any, objects are kept in memory.
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     etcd_servers: Vec<String>,
     #[command(flatten)]
@@ -43,7 +43,7 @@ pub(crate) struct Flags {
     /// The address to serve on.
     #[arg(long, default_value = "0.0.0.0", value_name = "IP")]
     pub(crate) bind_address: IpAddr,
-    /// The address that others reach this server at [default: the one packets to the outside carry].
+    /// The IP address advertised to the cluster [default: the source address of the default route].
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
     #[command(flatten)]
@@ -55,18 +55,18 @@ pub(crate) struct Flags {
     /// The CA of client certificates, PEM.
     #[arg(long, value_name = "FILE")]
     client_ca_file: PathBuf,
-    /// The key that signs service account tokens, PEM [default: one made for this run].
+    /// The key that signs service account tokens, PEM [default: generated at startup].
     #[arg(long, value_name = "FILE")]
     service_account_signing_key_file: Option<PathBuf>,
-    /// Address range of Services; for dual stack one of each IP family, the usual one first.
+    /// The Service CIDR; for dual-stack, one per IP family, the primary first.
     #[arg(long, default_value = "10.96.0.0/12", value_delimiter = ',', value_name = "CIDRS")]
     service_cluster_ip_range: Vec<IpNet>,
     #[command(flatten)]
     pub(crate) features: FeatureFlags,
-    /// Whether webhooks and aggregated servers are dialled at their endpoints, as a machine without kube-proxy has to.
+    /// Whether webhooks and aggregated API servers are dialed at their endpoint IPs, as is needed on a host without kube-proxy.
     #[arg(long, value_name = "BOOL", default_value_t = false, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     enable_aggregator_routing: bool,
-    /// Ports of nodes that Services may have.
+    /// The port range for NodePort Services.
     #[arg(long, default_value = "30000-32767", value_parser = ports, value_name = "FIRST-LAST")]
     service_node_port_range: RangeInclusive<u16>,
     /// How long events are kept.
@@ -80,39 +80,39 @@ pub(crate) struct Flags {
     pub(crate) admission: AdmissionFlags,
     #[command(flatten)]
     pub(crate) endpoints: EndpointFlags,
-    /// How many requests that only read are answered at a time; 0 for any number.
+    /// The maximum number of non-mutating requests in flight; 0 for no limit.
     #[arg(long, default_value_t = 400, value_name = "NUMBER")]
     max_requests_inflight: usize,
-    /// How many requests that change something are answered at a time; 0 for any number.
+    /// The maximum number of mutating requests in flight; 0 for no limit.
     #[arg(long, default_value_t = 200, value_name = "NUMBER")]
     max_mutating_requests_inflight: usize,
     /// Whether API Priority and Fairness divides the sum of both in-flight limits, instead of applying each.
     #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) enable_priority_and_fairness: bool,
-    /// How long a request may take, unless it is a watch or a stream. A server that ends waits as long for those under way.
+    /// The timeout of requests other than watches and streams. Shutdown waits as long for requests in flight.
     #[arg(long, default_value = "1m", value_name = "DURATION")]
     request_timeout: SignedDuration,
-    /// Seconds that a watch lasts at least if its client does not say how long.
+    /// The minimum timeout in seconds of a watch whose client sets none.
     #[arg(long, default_value_t = 1800, value_name = "SECONDS")]
     min_request_timeout: u64,
     /// Requests in flight on one HTTP/2 connection; 0 for the default.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     http2_max_streams_per_connection: u32,
-    /// How long requests are still answered after the signal to end, while /readyz fails already.
+    /// How long requests are still served after the termination signal, while /readyz already fails.
     #[arg(long, default_value = "0s", value_name = "DURATION")]
     pub(crate) shutdown_delay_duration: SignedDuration,
     #[command(flatten)]
     pub(crate) audit: AuditFlags,
-    /// The certificate shown to kubelets, PEM.
+    /// The client certificate for connections to kubelets, PEM.
     #[arg(long, requires = "kubelet_client_key", value_name = "FILE")]
     kubelet_client_certificate: Option<PathBuf>,
-    /// Its private key.
+    /// The private key for --kubelet-client-certificate.
     #[arg(long, value_name = "FILE")]
     kubelet_client_key: Option<PathBuf>,
     /// The CA of kubelets [default: --client-ca-file].
     #[arg(long, value_name = "FILE")]
     kubelet_certificate_authority: Option<PathBuf>,
-    /// Types of addresses at which kubelets are reached; the first that a node has counts.
+    /// Node address types for connections to kubelets, in order of preference.
     #[arg(
         long,
         default_value = "InternalIP,Hostname,ExternalIP",
@@ -120,16 +120,16 @@ pub(crate) struct Flags {
         value_name = "TYPES"
     )]
     kubelet_preferred_address_types: Vec<String>,
-    /// The certificate shown to aggregated servers, PEM.
+    /// The client certificate for connections to aggregated API servers, PEM.
     #[arg(long, requires = "proxy_client_key_file", value_name = "FILE")]
     proxy_client_cert_file: Option<PathBuf>,
-    /// Its private key.
+    /// The private key for --proxy-client-cert-file.
     #[arg(long, value_name = "FILE")]
     proxy_client_key_file: Option<PathBuf>,
-    /// The CA of front proxies, who say in headers for whom a request is; not that of clients.
+    /// The CA of front proxies, which pass the user in request headers; must differ from the client CA.
     #[arg(long, value_name = "FILE")]
     requestheader_client_ca_file: Option<PathBuf>,
-    /// Common names of front proxies; without any, all that their CA signed.
+    /// Allowed common names of front proxies; if empty, any certificate signed by their CA is allowed.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     requestheader_allowed_names: Vec<String>,
     /// Headers with the user's name.
@@ -141,7 +141,7 @@ pub(crate) struct Flags {
     /// Headers with the user's groups.
     #[arg(long, default_value = "X-Remote-Group", value_delimiter = ',', value_name = "NAMES")]
     requestheader_group_headers: Vec<String>,
-    /// What headers with everything else about the user begin with.
+    /// Prefixes of the headers with the user's extra attributes.
     #[arg(long, default_value = "X-Remote-Extra-", value_delimiter = ',', value_name = "PREFIXES")]
     requestheader_extra_headers_prefix: Vec<String>,
     #[command(flatten)]
@@ -166,7 +166,7 @@ fn ports(text: &str) -> Result<RangeInclusive<u16>, String> {
         }
         _ => (number(text)?, number(text)?),
     };
-    if first == 0 || first > last { Err("not a range of ports".to_owned()) } else { Ok(first..=last) }
+    if first == 0 || first > last { Err("not a port range".to_owned()) } else { Ok(first..=last) }
 }
 
 impl Flags {
@@ -213,7 +213,7 @@ impl Flags {
             return read(path);
         }
         tracing::warn!(
-            "without --service-account-signing-key-file the tokens of service accounts end with this process"
+            "without --service-account-signing-key-file, service account tokens become invalid when this process exits"
         );
         let folder = tempfile::tempdir()?;
         let pki = Pki::open(folder.path(), Timestamp::now())?;

@@ -13,7 +13,7 @@ pub(crate) struct Simulation {
     /// Also run the built-in controllers, the garbage collector among them. For tests.
     #[arg(long)]
     with_controllers: bool,
-    /// Also run the controllers, the scheduler and so many simulated nodes. For tests.
+    /// Also run the controllers, the scheduler and this many simulated nodes. For tests.
     #[arg(long, default_value_t = 0, value_name = "COUNT")]
     simulated_nodes: usize,
 }

@@ -15,16 +15,16 @@ pub(crate) struct Election {
     /// The name of the lease.
     #[arg(long, default_value = super::NAME, value_name = "NAME")]
     leader_elect_resource_name: String,
-    /// Its namespace.
+    /// The namespace of the lease.
     #[arg(long, default_value = "kube-system", value_name = "NAME")]
     leader_elect_resource_namespace: String,
-    /// How long others wait after the last renewal.
+    /// How long candidates wait after the last renewal before they take over the lease.
     #[arg(long, default_value = "15s", value_parser = duration, value_name = "DURATION")]
     leader_elect_lease_duration: Duration,
     /// How long the leader tries to renew before it gives up.
     #[arg(long, default_value = "10s", value_parser = duration, value_name = "DURATION")]
     leader_elect_renew_deadline: Duration,
-    /// The pause between tries.
+    /// The interval between attempts to acquire or renew the lease.
     #[arg(long, default_value = "2s", value_parser = duration, value_name = "DURATION")]
     leader_elect_retry_period: Duration,
 }

@@ -16,11 +16,11 @@ use crate::cli::accounts::Accounts;
 use crate::cli::serving_flags::ServingFlags;
 use crate::cli::{Failure, client, stock_flags};
 
-/// Moves a cluster from what it is to what its objects say.
+/// Runs the controllers that reconcile the cluster's actual state with its desired state.
 #[derive(Parser)]
 #[command(name = "kube-controller-manager", version)]
 pub(crate) struct Flags {
-    /// The kubeconfig to reach the API server with [default: the account of the pod that this runs in].
+    /// The kubeconfig to reach the API server with [default: the in-cluster service account].
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     /// The address of the API server, instead of the kubeconfig's.
@@ -28,13 +28,13 @@ pub(crate) struct Flags {
     master: Option<String>,
     #[command(flatten)]
     pub(crate) election: Election,
-    /// Let each controller act as a service account of its own, which may do what its role says. Otherwise all act as the kubeconfig's user,
-    /// who then needs the permissions of all of them.
+    /// Run each controller as its own service account, with the permissions of its role. Otherwise all run as the kubeconfig's
+    /// user, who then needs the permissions of all of them.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     use_service_account_credentials: bool,
     #[command(flatten)]
     settings: Settings,
-    /// The CA that pods find in the config map kube-root-ca.crt.
+    /// The root CA published to pods in the ConfigMap kube-root-ca.crt.
     #[arg(long, value_name = "FILE")]
     root_ca_file: Option<PathBuf>,
     #[command(flatten)]

@@ -10,7 +10,7 @@ pub(crate) fn flags() -> Vec<Ignored> {
 
 const OWN: &[Ignored] = &[
     ("cloud-provider", CLOUDS),
-    ("cluster-name", "nothing is named after the cluster"),
+    ("cluster-name", "the cluster name is not used"),
     ("configure-cloud-routes", CLOUDS),
     ("kube-api-burst", REQUESTS),
     ("kube-api-qps", REQUESTS),
@@ -40,7 +40,7 @@ const OWN: &[Ignored] = &[
     ("enable-dynamic-provisioning", PROVISIONERS),
     ("enable-hostpath-provisioner", PROVISIONERS),
     ("flex-volume-plugin-dir", "volumes come from CSI drivers"),
-    ("leader-elect-resource-lock", "the lock is a lease"),
+    ("leader-elect-resource-lock", "the lock is always a Lease"),
     ("resource-quota-sync-period", CHANGES),
     ("disable-attach-detach-reconcile-sync", CHANGES),
     ("endpoint-updates-batch-period", CHANGES),
@@ -57,13 +57,13 @@ const OWN: &[Ignored] = &[
     ("pv-recycler-minimum-timeout-hostpath", RECYCLERS),
     ("pv-recycler-minimum-timeout-nfs", RECYCLERS),
     ("pv-recycler-timeout-increment-hostpath", RECYCLERS),
-    ("controller-start-interval", "each controller starts when it knows its kinds"),
+    ("controller-start-interval", "each controller starts when its caches have synced"),
     ("feature-gates", "controllers act on the fields that the API server keeps"),
 ];
 
-const CLOUDS: &str = "clouds are the matter of cloud-controller-manager";
-const PROVISIONERS: &str = "volumes are made by provisioners of their own";
-const RECYCLERS: &str = "a recycler has the time that its template gives it, or all that it needs";
-const REQUESTS: &str = "the server limits requests";
-const CHANGES: &str = "controllers act when something changes";
+const CLOUDS: &str = "cloud providers are handled by cloud-controller-manager";
+const PROVISIONERS: &str = "volumes are created by external provisioners";
+const RECYCLERS: &str = "a recycler pod has no deadline unless its template sets one";
+const REQUESTS: &str = "rate limiting is left to the API server";
+const CHANGES: &str = "controllers sync on changes, not periodically";
 const WORKERS: &str = "each controller has a fixed number of workers";

@@ -90,7 +90,7 @@ async fn connect(config: &Config) -> Result<SendRequest<Body>, BoxError> {
     let stream = TlsConnector::from(Arc::new(tls))
         .connect(name, tokio::io::BufReader::with_capacity(1 << 16, stream))
         .await?;
-    stream.get_ref().1.alpn_protocol().ok_or("the server does not speak HTTP/2")?;
+    stream.get_ref().1.alpn_protocol().ok_or("the API server does not support HTTP/2")?;
     let mut builder = Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).keep_alive_interval(PATIENCE);
     let (sender, connection) =

@@ -12,13 +12,13 @@ use crate::cli::Failure;
 
 #[derive(clap::Args)]
 pub(crate) struct Settings {
-    /// The controllers to run; `*` is all of them, `-NAME` leaves one out.
+    /// The controllers to run; `*` enables all, `-NAME` disables one.
     #[arg(long, default_value = "*", value_delimiter = ',', value_name = "NAMES")]
     controllers: Vec<String>,
-    /// Address range of pods, or one of each family with a comma between them; each node gets a part of it.
+    /// The pod CIDR, or one per IP family, comma-separated; each node gets a subnet of it.
     #[arg(long, default_value = "10.244.0.0/16", value_name = "CIDR")]
     cluster_cidr: String,
-    /// Prefix length of a node's part, where there is one range.
+    /// Prefix length of a node's pod CIDR in a single-stack cluster.
     #[arg(long, conflicts_with_all = ["node_cidr_mask_size_ipv4", "node_cidr_mask_size_ipv6"], value_name = "BITS")]
     node_cidr_mask_size: Option<u8>,
     /// Prefix length of a node's IPv4 pod CIDR.
@@ -30,16 +30,16 @@ pub(crate) struct Settings {
     /// Allocate pod CIDRs to nodes.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     allocate_node_cidrs: bool,
-    /// Address ranges of services, of which no node gets a part.
+    /// The Service CIDRs, which are excluded from the pod CIDRs of nodes.
     #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
     service_cluster_ip_range: Vec<ipnet::IpNet>,
-    /// The most endpoints in an EndpointSlice.
+    /// The maximum number of endpoints in an EndpointSlice.
     #[arg(long, default_value_t = Config::default().max_endpoints_per_slice, value_name = "N")]
     max_endpoints_per_slice: usize,
-    /// The most addresses of a subset of hand-written Endpoints that get into one.
+    /// The maximum number of addresses per Endpoints subset that are mirrored to an EndpointSlice.
     #[arg(long, default_value_t = Config::default().max_mirrored_endpoints, value_name = "N")]
     mirroring_max_endpoints_per_subset: usize,
-    /// How many ended pods are kept; 0 keeps all.
+    /// The number of terminated pods kept before garbage collection; 0 keeps all.
     #[arg(long, default_value_t = Config::default().terminated_pod_threshold, value_name = "N")]
     terminated_pod_gc_threshold: usize,
     /// How long a node may go without a heartbeat.
@@ -51,22 +51,22 @@ pub(crate) struct Settings {
     /// How often node health is checked.
     #[arg(long, default_value = "5s", value_parser = duration, value_name = "DURATION")]
     node_monitor_period: Duration,
-    /// Failing nodes per second and zone whose pods are evicted.
+    /// Unhealthy nodes per second and zone whose pods are evicted.
     #[arg(long, default_value_t = EvictionRates::default().usual, value_name = "NODES")]
     node_eviction_rate: f64,
-    /// The node eviction rate while most of a large zone is down.
+    /// The node eviction rate in a large unhealthy zone.
     #[arg(long, default_value_t = EvictionRates::default().reduced, value_name = "NODES")]
     secondary_node_eviction_rate: f64,
-    /// The share of failing nodes from which on most of a zone is down.
+    /// The fraction of unhealthy nodes at which a zone counts as unhealthy.
     #[arg(long, default_value_t = EvictionRates::default().unhealthy, value_name = "SHARE")]
     unhealthy_zone_threshold: f64,
-    /// Zones of at most this many nodes evict no pods while most of the zone is down.
+    /// Zones of at most this many nodes evict no pods while they are unhealthy.
     #[arg(long, default_value_t = EvictionRates::default().small, value_name = "NODES")]
     large_cluster_size_threshold: usize,
-    /// Delete objects whose owners are gone.
+    /// Enable the garbage collector, which deletes objects whose owners are gone.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     enable_garbage_collector: bool,
-    /// After so long without a use a token in a Secret that was made by itself is invalid, and after as long again deleted.
+    /// An auto-generated service account token Secret is invalidated when unused for this long, and deleted after as long again.
     #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
     legacy_service_account_token_clean_up_period: Duration,
     #[command(flatten)]
@@ -80,16 +80,16 @@ struct Autoscaling {
     /// How often each HorizontalPodAutoscaler is synced.
     #[arg(long, default_value = "15s", value_parser = duration, value_name = "DURATION")]
     horizontal_pod_autoscaler_sync_period: Duration,
-    /// By what share usage may be off before an autoscaler changes anything.
+    /// The relative deviation from the target that a HorizontalPodAutoscaler tolerates without scaling.
     #[arg(long, default_value_t = AutoscalingConfig::default().tolerance, value_name = "SHARE")]
     horizontal_pod_autoscaler_tolerance: f64,
-    /// For so long an autoscaler shrinks nothing below what it has asked for.
+    /// The stabilization window: a HorizontalPodAutoscaler does not scale below any recommendation made within it.
     #[arg(long, default_value = "5m", value_parser = duration, value_name = "DURATION")]
     horizontal_pod_autoscaler_downscale_stabilization: Duration,
-    /// For so long after a pod's start its processor time counts only while it is ready.
+    /// The period after a pod's start in which its CPU samples count only while it is ready.
     #[arg(long, default_value = "5m", value_parser = duration, value_name = "DURATION")]
     horizontal_pod_autoscaler_cpu_initialization_period: Duration,
-    /// A pod that turned unready no later than this after its start has never been ready.
+    /// A pod that became unready within this time after its start counts as never having been ready.
     #[arg(long, default_value = "30s", value_parser = duration, value_name = "DURATION")]
     horizontal_pod_autoscaler_initial_readiness_delay: Duration,
 }

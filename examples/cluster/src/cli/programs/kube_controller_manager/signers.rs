@@ -15,31 +15,31 @@ pub(crate) struct Signers {
     /// The CA that signs CertificateSigningRequests.
     #[arg(long, value_name = "FILE")]
     cluster_signing_cert_file: Option<String>,
-    /// Its private key.
+    /// The private key for --cluster-signing-cert-file.
     #[arg(long, value_name = "FILE")]
     cluster_signing_key_file: Option<String>,
-    /// Instead of one for all: the CA of the signer kubernetes.io/kube-apiserver-client.
+    /// The CA of the signer kubernetes.io/kube-apiserver-client, instead of one CA for all signers.
     #[arg(long, value_name = "FILE")]
     cluster_signing_kube_apiserver_client_cert_file: Option<String>,
-    /// Its private key.
+    /// The private key of the signer kubernetes.io/kube-apiserver-client.
     #[arg(long, value_name = "FILE")]
     cluster_signing_kube_apiserver_client_key_file: Option<String>,
-    /// That of kubernetes.io/kube-apiserver-client-kubelet.
+    /// The CA of the signer kubernetes.io/kube-apiserver-client-kubelet.
     #[arg(long, value_name = "FILE")]
     cluster_signing_kubelet_client_cert_file: Option<String>,
-    /// Its private key.
+    /// The private key of the signer kubernetes.io/kube-apiserver-client-kubelet.
     #[arg(long, value_name = "FILE")]
     cluster_signing_kubelet_client_key_file: Option<String>,
-    /// That of kubernetes.io/kubelet-serving.
+    /// The CA of the signer kubernetes.io/kubelet-serving.
     #[arg(long, value_name = "FILE")]
     cluster_signing_kubelet_serving_cert_file: Option<String>,
-    /// Its private key.
+    /// The private key of the signer kubernetes.io/kubelet-serving.
     #[arg(long, value_name = "FILE")]
     cluster_signing_kubelet_serving_key_file: Option<String>,
-    /// That of kubernetes.io/legacy-unknown.
+    /// The CA of the signer kubernetes.io/legacy-unknown.
     #[arg(long, value_name = "FILE")]
     cluster_signing_legacy_unknown_cert_file: Option<String>,
-    /// Its private key.
+    /// The private key of the signer kubernetes.io/legacy-unknown.
     #[arg(long, value_name = "FILE")]
     cluster_signing_legacy_unknown_key_file: Option<String>,
     /// The maximum lifetime of a signed certificate.

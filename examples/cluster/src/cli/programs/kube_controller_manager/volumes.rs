@@ -13,13 +13,13 @@ pub(crate) struct Volumes {
     /// The image whose `find` empties volumes with the reclaim policy Recycle.
     #[arg(long, default_value_t = Config::default().recycler_image, value_name = "IMAGE")]
     pv_recycler_image: String,
-    /// The pod that does so instead for folders of nodes. Its first volume becomes the one to be emptied.
+    /// The recycler pod template for hostPath volumes. Its first volume is replaced by the one to recycle.
     #[arg(long, value_name = "FILE")]
     pv_recycler_pod_template_filepath_hostpath: Option<PathBuf>,
     /// The recycler pod template for NFS volumes.
     #[arg(long, value_name = "FILE")]
     pv_recycler_pod_template_filepath_nfs: Option<PathBuf>,
-    /// Leave volumes that a lost node has mounted attached until it is marked as out of service, instead of for six minutes.
+    /// Do not force-detach volumes mounted on an unhealthy node after six minutes; wait until it is marked out of service.
     #[arg(long, default_value_t = false, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     disable_force_detach_on_timeout: bool,
 }

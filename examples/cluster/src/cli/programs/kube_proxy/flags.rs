@@ -10,20 +10,20 @@ use super::ignored;
 use super::tracking::TrackingFlags;
 use crate::cli::{Failure, stock_flags};
 
-/// Carries traffic for Services to their endpoints.
+/// Forwards Service traffic to endpoints.
 #[derive(Parser)]
 #[command(name = "kube-proxy", version)]
 pub(crate) struct Flags {
     /// A KubeProxyConfiguration, YAML or JSON; of the other flags only --hostname-override, --master and -v count beside it.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Writes the configuration with its defaults to a file and ends.
+    /// Write the configuration with its defaults to this file and exit.
     #[arg(long, value_name = "FILE")]
     pub(crate) write_config_to: Option<PathBuf>,
-    /// Remove the rules of an earlier run and end.
+    /// Remove the rules of an earlier run and exit.
     #[arg(long)]
     pub(crate) cleanup: bool,
-    /// Ends at once: nothing here needs more privileges at the start than later.
+    /// Exit immediately: there is no privileged initialization step.
     #[arg(long)]
     pub(crate) init_only: bool,
     /// The address of the API server, instead of the kubeconfig's.
@@ -42,29 +42,29 @@ pub(crate) struct Flags {
 /// What a configuration file says too.
 #[derive(Args)]
 struct DocumentFlags {
-    /// The kubeconfig to reach the API server with [default: that of the pod this process runs in].
+    /// The kubeconfig to reach the API server with [default: the in-cluster service account].
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// How traffic is carried: nftables (in the kernel; iptables and ipvs mean the same here) or userspace (through this process, without
-    /// privileges) [default: nftables].
+    /// The proxy mode: nftables (in the kernel; iptables and ipvs are aliases) or userspace (through this process, unprivileged)
+    /// [default: nftables].
     #[arg(long, value_name = "MODE")]
     proxy_mode: Option<String>,
-    /// Address ranges of pods: traffic to Services from elsewhere is masqueraded.
+    /// The pod CIDRs: Service traffic from outside them is masqueraded.
     #[arg(long, value_name = "CIDRS")]
     cluster_cidr: Vec<String>,
-    /// How traffic from inside the cluster is told: ClusterCIDR, NodeCIDR, BridgeInterface or InterfaceNamePrefix [default: ClusterCIDR].
+    /// How local traffic is detected: ClusterCIDR, NodeCIDR, BridgeInterface or InterfaceNamePrefix [default: ClusterCIDR].
     #[arg(long, value_name = "MODE")]
     detect_local_mode: Option<String>,
-    /// The bridge behind which pods are, for BridgeInterface.
+    /// The pods' bridge interface, for BridgeInterface.
     #[arg(long, value_name = "NAME")]
     pod_bridge_interface: Option<String>,
-    /// How the names of pods' interfaces begin, for InterfaceNamePrefix.
+    /// The name prefix of pod interfaces, for InterfaceNamePrefix.
     #[arg(long, value_name = "NAME")]
     pod_interface_name_prefix: Option<String>,
-    /// Ranges of this node's addresses that serve node ports, or `primary` [default: all].
+    /// CIDRs of the node addresses that serve NodePorts, or `primary` [default: all].
     #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
     nodeport_addresses: Vec<String>,
-    /// This node's address [default: the one in its object].
+    /// This node's IP address [default: the one in its Node object].
     #[arg(long, value_name = "IP")]
     bind_address: Option<String>,
     /// Where to serve /healthz and /livez [default: 0.0.0.0:10256].
@@ -73,19 +73,19 @@ struct DocumentFlags {
     /// Where to serve /metrics, /proxyMode and /configz [default: 127.0.0.1:10249].
     #[arg(long, value_name = "IP:PORT")]
     metrics_bind_address: Option<String>,
-    /// End if these addresses are taken.
+    /// Exit if the health or metrics address cannot be bound.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     bind_address_hard_fail: Option<bool>,
     /// Masquerade all traffic to Services.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     masquerade_all: Option<bool>,
-    /// The bit of packets' marks that says which to masquerade [default: 14].
+    /// The fwmark bit that marks packets for masquerading [default: 14].
     #[arg(long, value_name = "BIT")]
     iptables_masquerade_bit: Option<i32>,
-    /// The least time between two applications of changed rules [default: 10ms].
+    /// The minimum interval between rule syncs [default: 10ms].
     #[arg(long, value_name = "DURATION")]
     iptables_min_sync_period: Option<String>,
-    /// Changes that wait for twice this time make the proxy unwell [default: 30s].
+    /// The proxy is unhealthy when changes are pending for twice this period [default: 30s].
     #[arg(long, value_name = "DURATION")]
     iptables_sync_period: Option<String>,
     #[command(flatten)]

@@ -4,12 +4,12 @@ use crate::cli::stock_flags::Ignored;
 
 /// Each with the reason.
 pub(crate) const FLAGS: &[Ignored] = &[
-    ("config-sync-period", "changes come by watches, without a period"),
-    ("feature-gates", "there are no features to turn on or off"),
+    ("config-sync-period", "changes are watched, without a periodic resync"),
+    ("feature-gates", "there are no feature gates"),
     ("healthz-port", PORT),
     (
         "iptables-localhost-nodeports",
-        "node ports are never served on loopback, as with upstream's nftables mode",
+        "NodePorts are never served on loopback, as in upstream's nftables mode",
     ),
     ("ipvs-exclude-cidrs", IPVS),
     ("ipvs-min-sync-period", IPVS),
@@ -23,11 +23,11 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("kube-api-content-type", CLIENT),
     ("kube-api-qps", CLIENT),
     ("metrics-port", PORT),
-    ("oom-score-adj", "whoever starts the process decides that"),
-    ("profiling", "there is no profiler over HTTP"),
-    ("show-hidden-metrics-for-version", "there is one set of metrics"),
+    ("oom-score-adj", "set it in the service manager that starts the process"),
+    ("profiling", "profiling endpoints are not served"),
+    ("show-hidden-metrics-for-version", "the set of metrics is fixed"),
 ];
 
-const CLIENT: &str = "the client speaks JSON, and the server limits rates";
+const CLIENT: &str = "the client always uses JSON and leaves rate limiting to the API server";
 const IPVS: &str = "Services are served by nftables rules in every mode";
 const PORT: &str = "use --healthz-bind-address and --metrics-bind-address";

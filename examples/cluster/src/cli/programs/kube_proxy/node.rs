@@ -29,11 +29,11 @@ pub(crate) async fn complete(
                 tracing::warn!(%error, "failed to get the Node");
                 break None;
             }
-            Ok(_) => tracing::info!(node = config.node_name, "waiting for the node's object"),
+            Ok(_) => tracing::info!(node = config.node_name, "waiting for the Node"),
             Err(error) => tracing::warn!(%error, "failed to get the Node, retrying"),
         }
         tokio::select! {
-            () = shutdown.cancelled() => return Err("interrupted while waiting for the node's object".into()),
+            () = shutdown.cancelled() => return Err("interrupted while waiting for the Node".into()),
             () = tokio::time::sleep(Duration::from_secs(1)) => {}
         }
     };

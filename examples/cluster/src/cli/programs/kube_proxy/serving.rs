@@ -81,7 +81,7 @@ impl Serving {
         match shutdown.run_until_cancelled(both).await {
             Some(Err(error)) if self.hard_fail => error,
             Some(Err(error)) => {
-                tracing::error!(%error, "not serving health and metrics");
+                tracing::error!(%error, "failed to serve health and metrics");
                 std::future::pending().await
             }
             _ => std::future::pending().await,

@@ -9,25 +9,25 @@ use serde_json::{Value, json};
 /// What is left out, or zero, stays as the machine has it.
 #[derive(Args)]
 pub(crate) struct TrackingFlags {
-    /// Connections that the kernel tracks, for each core [default: as the machine has it, as with all --conntrack flags].
+    /// The maximum number of conntrack entries per CPU core [default: the host's setting, as for all --conntrack flags].
     #[arg(long, value_name = "N")]
     conntrack_max_per_core: Option<u32>,
-    /// Connections that it tracks however few cores there are.
+    /// The minimum conntrack table size, regardless of the number of cores.
     #[arg(long, value_name = "N")]
     conntrack_min: Option<u32>,
-    /// Take TCP packets outside of their window for valid.
+    /// Treat out-of-window TCP packets as valid.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     conntrack_tcp_be_liberal: Option<bool>,
-    /// How long a TCP connection is remembered in silence.
+    /// The idle timeout of established TCP connections.
     #[arg(long, value_name = "DURATION")]
     conntrack_tcp_timeout_established: Option<String>,
-    /// How long a half-closed one is remembered in silence.
+    /// The idle timeout of TCP connections in CLOSE_WAIT.
     #[arg(long, value_name = "DURATION")]
     conntrack_tcp_timeout_close_wait: Option<String>,
-    /// How long a UDP flow without answers is remembered in silence.
+    /// The idle timeout of unreplied UDP flows.
     #[arg(long, value_name = "DURATION")]
     conntrack_udp_timeout: Option<String>,
-    /// How long one with answers is remembered in silence.
+    /// The idle timeout of UDP flows that have seen replies.
     #[arg(long, value_name = "DURATION")]
     conntrack_udp_timeout_stream: Option<String>,
 }

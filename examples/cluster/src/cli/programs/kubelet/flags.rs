@@ -25,38 +25,39 @@ pub(crate) struct Flags {
     /// The kubeconfig to reach the API server with; made at the first start with --bootstrap-kubeconfig.
     #[arg(long, value_name = "FILE")]
     pub(crate) kubeconfig: PathBuf,
-    /// The kubeconfig, with a bootstrap token, to ask for the node's client certificate with, for as long as there is none.
+    /// A kubeconfig with a bootstrap token, used to request the kubelet's client certificate if it has none.
     #[arg(long, value_name = "FILE")]
     pub(crate) bootstrap_kubeconfig: Option<PathBuf>,
-    /// Folder of the certificates that are asked for [default: ROOT_DIR/pki].
+    /// Directory for requested certificates [default: ROOT_DIR/pki].
     #[arg(long, value_name = "DIR")]
     pub(crate) cert_dir: Option<PathBuf>,
     /// This node's name [default: the host name].
     #[arg(long, value_name = "NAME")]
     hostname_override: Option<String>,
-    /// This node's addresses, the primary one first [default: the one packets to the outside carry].
+    /// This node's IP addresses, the primary first [default: the source address of the default route].
     #[arg(long, value_delimiter = ',', value_name = "IPS")]
     node_ip: Vec<IpAddr>,
     /// Labels that the node is registered with, as `name=value`.
     #[arg(long, value_delimiter = ',', value_name = "LABELS")]
     node_labels: Vec<String>,
-    /// `external` keeps pods away until a cloud-controller-manager has seen to the node.
+    /// `external` taints the node until a cloud-controller-manager has initialized it.
     #[arg(long, value_parser = ["external", ""], value_name = "PROVIDER")]
     cloud_provider: Option<String>,
-    /// Folder of pods, containers and images.
+    /// Directory for pods, containers and images.
     #[arg(long, default_value = "/var/lib/kubelet", value_parser = machine::absolute, value_name = "DIR")]
     pub(crate) root_dir: PathBuf,
     /// Simulate containers instead of running them.
     #[arg(long)]
     pub(crate) fake_runtime: bool,
-    /// Address ranges of the cluster's pods, which reach each other under their own addresses.
+    /// The cluster's pod CIDRs; traffic between them is not masqueraded.
     #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
     pub(crate) cluster_cidr: Vec<IpNet>,
-    /// Make the routes to the pods of other machines: auto (directly where the machines share a link, else through a VXLAN tunnel), direct, vxlan, or none,
-    /// which removes what was made before [default: leave it all to others].
+    /// Manage routes to pods on other nodes: auto (direct routes on a shared link, otherwise VXLAN), direct, vxlan, or none,
+    /// which removes earlier routes [default: routes are not managed].
     #[arg(long, requires = "cluster_cidr", value_name = "WAY")]
     pub(crate) pod_network: Option<Mode>,
-    /// The kubeconfig of somebody who may see all nodes, for --pod-network, as a service proxy may and a node may not [default: --kubeconfig].
+    /// A kubeconfig for --pod-network with permission to read all Nodes, which kube-proxy has and a kubelet lacks [default:
+    /// --kubeconfig].
     #[arg(long, requires = "pod_network", value_name = "FILE")]
     pub(crate) pod_network_kubeconfig: Option<PathBuf>,
     /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
@@ -125,7 +126,7 @@ fn document(path: &Path) -> Result<Value, Failure> {
     let document: Value =
         serde_saphyr::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
     if !document.is_object() {
-        return Err(format!("{}: it is no KubeletConfiguration", path.display()).into());
+        return Err(format!("{}: not a KubeletConfiguration", path.display()).into());
     }
     Ok(document)
 }

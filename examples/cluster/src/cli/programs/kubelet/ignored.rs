@@ -5,13 +5,16 @@ use crate::cli::stock_flags::Ignored;
 
 /// Each with the reason.
 pub(crate) const FLAGS: &[Ignored] = &[
-    ("experimental-allocatable-ignore-eviction", "hard eviction thresholds are always kept back from pods"),
-    ("experimental-mounter-path", "volumes are mounted without a program"),
+    (
+        "experimental-allocatable-ignore-eviction",
+        "hard eviction thresholds are always subtracted from node allocatable",
+    ),
+    ("experimental-mounter-path", "no external mounter is used"),
     ("maximum-dead-containers", CONTAINERS),
     ("maximum-dead-containers-per-container", CONTAINERS),
     ("minimum-container-ttl-duration", CONTAINERS),
-    ("pod-infra-container-image", "the runtime knows what keeps a pod's sandbox"),
-    ("runtime-cgroups", "whoever starts the runtime decides that"),
+    ("pod-infra-container-image", "the container runtime chooses the sandbox image"),
+    ("runtime-cgroups", "set it in the service manager that starts the runtime"),
 ];
 
-const CONTAINERS: &str = "of each container the last ended one is kept";
+const CONTAINERS: &str = "the last terminated instance of each container is kept";

@@ -57,7 +57,7 @@ async fn indexes_are_not_followed_for_ever() {
     }
     pull(&client(), &demo(&server, ":3"), None).await.unwrap();
     let found = text(pull(&client(), &demo(&server, ":5"), None).await.unwrap_err());
-    assert!(found.contains("indexes inside each other"), "{found}");
+    assert!(found.contains("nested indexes"), "{found}");
 }
 
 #[tokio::test]
@@ -66,10 +66,10 @@ async fn other_content_than_promised_is_refused() {
     let right = digest(b"right");
     server.file(&format!("/v2/demo/blobs/{right}"), b"wrong");
     let found = text(blob(&server, &right, 5).await.unwrap_err());
-    assert!(found.contains(&format!("blob {right} has other content")), "{found}");
+    assert!(found.contains(&format!("blob {right}: digest mismatch")), "{found}");
     server.file(&format!("/v2/demo/manifests/{right}"), br#"{"schemaVersion": 2}"#);
     let found = text(pull(&client(), &demo(&server, &format!("@{right}")), None).await.unwrap_err());
-    assert!(found.contains(&format!("manifest {right} has other content")), "{found}");
+    assert!(found.contains(&format!("manifest {right}: digest mismatch")), "{found}");
     assert!(blob(&server, "md5:00", 5).await.is_err());
 }
 

@@ -116,6 +116,6 @@ async fn silence_is_not_waited_for_longer_than_agreed() {
     let client = RegistryClient { limits, ..RegistryClient::default() };
     // The listener takes connections, and that is all it does.
     let fault = pull(&client, &reference, None).await.unwrap_err();
-    assert!(matches!(&fault, Fault::Broken(text) if text.contains("no answer in time")), "{fault:?}");
+    assert!(matches!(&fault, Fault::Broken(text) if text.contains("timed out")), "{fault:?}");
     drop(listener);
 }

@@ -54,8 +54,9 @@ pub(crate) fn read(
         env.iter().find(|(name, _)| name == &variable("config-file")).map(|(_, value)| value.clone());
     let mut read = Read { settings: defaults, notes: Vec::new() };
     if let Some(path) = line.file.or(from_env).filter(|path| !path.is_empty()) {
-        read.notes
-            .push(format!("{path} is the whole configuration: other flags and variables are not looked at"));
+        read.notes.push(format!(
+            "using the configuration file {path}: other flags and environment variables are ignored"
+        ));
         for (flag, name, value) in file::values(&path, &mut read.notes).map_err(Refused::Value)? {
             read.set(flag, &name, &value).map_err(Refused::Value)?;
         }
@@ -186,24 +187,26 @@ pub(crate) fn usage() -> String {
         }
     };
     part(&mut text, "\nFlags:\n", |does| matches!(does, Does::Sets(_) | Does::SetsTls(..)));
-    part(&mut text, "\nTaken without effect:\n", |does| matches!(does, Does::Notes(_)));
-    part(&mut text, "\nRefused, but for what is so anyway:\n", |does| matches!(does, Does::Refuses(_)));
+    part(&mut text, "\nAccepted but ignored:\n", |does| matches!(does, Does::Notes(_)));
+    part(&mut text, "\nRejected, except for the value that changes nothing:\n", |does| {
+        matches!(does, Does::Refuses(_))
+    });
     text
 }
 
 const USAGE: &str = "\
-Serves etcd's v3 API: etcdctl and kube-apiserver use it as they use etcd. A server that is told of other members, or that
-listens for some (--listen-peer-urls), is a member of a group; any other keeps its data without a log, and stays alone.
+Serves etcd's v3 API: etcdctl and kube-apiserver use it as they use etcd. A server that is given other members, or that
+listens for peers (--listen-peer-urls), is a cluster member; any other runs standalone, without a Raft log.
 
 Usage:
 
   kube-store [flags]
   kube-store --config-file FILE
-        All settings from a YAML file, with the keys of etcd's.
+        Reads all settings from a YAML file in etcd's format.
   kube-store snapshot restore FILE [--data-dir DIR] [--skip-hash-check] [--engine ENGINE]
-        Fills a new data folder from a snapshot of etcd's or ours.
+        Restores an etcd or kube-store snapshot into a new data directory.
   kube-store --version
   kube-store --help
 
-Each flag may be given as a variable: --data-dir as ETCD_DATA_DIR.
+Each flag may be given as an environment variable: --data-dir as ETCD_DATA_DIR.
 ";

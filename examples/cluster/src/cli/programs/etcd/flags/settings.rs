@@ -358,7 +358,7 @@ impl Settings {
                 let opened = opened.map_err(|error| format!("--log-outputs: {file}: {error}"))?;
                 Ok(rustix::stdio::dup2_stderr(opened)?)
             }
-            _ => Err("--log-outputs: the log goes to one place".into()),
+            _ => Err("--log-outputs: only one output is supported".into()),
         }
     }
 }

@@ -137,153 +137,158 @@ fn outputs(text: &str) -> Result<Vec<String>, String> {
     Ok(list(text).into_iter().map(|name| name.replace("systemd/journal", "default")).collect())
 }
 
-const NO_WAL: &str = "There is no log beside the data: all is in --data-dir.";
+const NO_WAL: &str = "There is no separate WAL: all data is in --data-dir.";
 const NO_BOLT: &str = "There is no bbolt file.";
-const NO_DISCOVERY: &str = "There is no discovery: name the members with --initial-cluster.";
-const NO_V2: &str = "The API v2 is not served.";
-const NO_TRACING: &str = "There is no tracing collector.";
-const NOT_COMPARED: &str = "What is read from the disk is checked by checksums; members are not compared.";
-const LASTING_CHECKPOINTS: &str = "Checkpoints of leases last in any case.";
-const OWN_PACE: &str = "Compaction gives way to everything else by itself.";
-const NO_ROTATION: &str = "The log is not rotated here.";
+const NO_DISCOVERY: &str = "Discovery is not supported: list the members with --initial-cluster.";
+const NO_V2: &str = "The v2 API is not served.";
+const NO_TRACING: &str = "Distributed tracing is not supported.";
+const NOT_COMPARED: &str = "Data read from disk is verified by checksums; members are not compared.";
+const LASTING_CHECKPOINTS: &str = "Lease checkpoints are always persisted.";
+const OWN_PACE: &str = "Compaction always yields to other work.";
+const NO_ROTATION: &str = "Log rotation is not supported.";
 
 /// All flags that are of one kind each.
 const FLAGS: &[Flag] = &[
     sets("name", Kind::Text, "This member's name [default].", set!(name = text)),
-    sets("data-dir", Kind::Text, "Folder of the data [NAME.etcd].", set!(data_dir = path)),
+    sets("data-dir", Kind::Text, "Path to the data directory [NAME.etcd].", set!(data_dir = path)),
     sets(
         "engine",
         Kind::Text,
-        "What keeps the data: embedded, rocksdb or memory [embedded].",
+        "The storage engine: embedded, rocksdb or memory [embedded].",
         set!(engine = engine),
     ),
     notes("wal-dir", Kind::Text, "", NO_WAL),
     sets(
         "snapshot-count",
         Kind::Number,
-        "Log entries kept for members that are behind; one further behind gets everything [5000].",
+        "Raft log entries kept for slow followers; a follower further behind gets a snapshot [5000].",
         set!(snapshot_count = number),
     ),
     sets(
         "heartbeat-interval",
         Kind::Number,
-        "Milliseconds between two signs that a leader leads [100].",
+        "The heartbeat interval in milliseconds [100].",
         set!(heartbeat_interval = number),
     ),
     sets(
         "election-timeout",
         Kind::Number,
-        "Milliseconds without a leader before a member wants to be it [1000].",
+        "The election timeout in milliseconds [1000].",
         set!(election_timeout = number),
     ),
-    notes("initial-election-tick-advance", Kind::Bool, "true", "Elections start as they always do."),
+    notes(
+        "initial-election-tick-advance",
+        Kind::Bool,
+        "true",
+        "The initial election timing is not configurable.",
+    ),
     sets(
         "listen-client-urls",
         Kind::Text,
-        "Where to listen for clients, as URLs with addresses [http://localhost:2379].",
+        "URLs to listen on for client traffic, with IP addresses [http://localhost:2379].",
         set!(listen_client_urls = urls),
     ),
     sets(
         "advertise-client-urls",
         Kind::Text,
-        "Where clients reach this server [--listen-client-urls].",
+        "Client URLs to advertise [--listen-client-urls].",
         set!(advertise_client_urls = urls),
     ),
     sets(
         "listen-peer-urls",
         Kind::Text,
-        "Where to listen for other members; makes this a member of a group [http://localhost:2380 in a group].",
+        "URLs to listen on for peer traffic; enables clustering [http://localhost:2380 in a cluster].",
         set!(listen_peer_urls = urls),
     ),
     sets(
         "listen-metrics-urls",
         Kind::Text,
-        "Where to serve /metrics, /health, /livez, /readyz and /version alone; all other URLs have them too.",
+        "URLs that serve only /metrics, /health, /livez, /readyz and /version; all other URLs serve them too.",
         |settings, text| {
             settings.listen_metrics_urls.extend(urls(text)?);
             Ok(())
         },
     ),
-    sets("listen-client-http-urls", Kind::Text, "The same.", |settings, text| {
+    sets("listen-client-http-urls", Kind::Text, "Same as --listen-metrics-urls.", |settings, text| {
         settings.listen_metrics_urls.extend(urls(text)?);
         Ok(())
     }),
     sets(
         "initial-advertise-peer-urls",
         Kind::Text,
-        "Where other members reach this one [http://localhost:2380].",
+        "Peer URLs to advertise [http://localhost:2380].",
         set!(initial_advertise_peer_urls = urls),
     ),
     sets(
         "initial-cluster",
         Kind::Text,
-        "The first members of a new cluster, or members of the one to join, as NAME=URL,… [this one].",
+        "The initial members of a new cluster, or the members of the one to join, as NAME=URL,… [this member].",
         set!(initial_cluster = words),
     ),
     sets(
         "initial-cluster-state",
         Kind::Text,
-        "What a member without data does: found a cluster (new), or join the one that has added it (existing) [new].",
+        "Whether a member without data bootstraps a cluster (new) or joins one that has added it (existing) [new].",
         set!(initial_cluster_state = state),
     ),
     sets(
         "initial-cluster-token",
         Kind::Text,
-        "Tells clusters apart that have the same first members [etcd-cluster].",
+        "Distinguishes clusters with the same initial members [etcd-cluster].",
         set!(initial_cluster_token = text),
     ),
     sets(
         "max-request-bytes",
         Kind::Number,
-        "The largest request [1572864].",
+        "The maximum request size in bytes [1572864].",
         set!(max_request_bytes = number),
     ),
     sets(
         "max-txn-ops",
         Kind::Number,
-        "The most operations in a transaction [128].",
+        "The maximum number of operations in a transaction [128].",
         set!(max_txn_ops = number),
     ),
     sets(
         "quota-backend-bytes",
         Kind::Number,
-        "Writes are refused when the data takes more; 0 for 2 GiB, negative for no limit [0].",
+        "The storage quota, above which writes are rejected; 0 for 2 GiB, negative for no limit [0].",
         set!(quota_backend_bytes = number),
     ),
     sets(
         "auto-compaction-mode",
         Kind::Text,
-        "How history is compacted by itself: periodic or revision [periodic].",
+        "The auto compaction mode: periodic or revision [periodic].",
         set!(auto_compaction_mode = mode),
     ),
     sets(
         "auto-compaction-retention",
         Kind::Text,
-        "How much of it is kept: hours, or a time as 5m, or a number of revisions; 0 for all [0].",
+        "The history to retain: hours, a duration such as 5m, or a number of revisions; 0 keeps all [0].",
         set!(auto_compaction_retention = text),
     ),
     sets(
         "bcrypt-cost",
         Kind::Number,
-        "How often passwords are hashed, as a power of two [10].",
+        "The bcrypt cost for hashing passwords [10].",
         set!(bcrypt_cost = cost),
     ),
     sets(
         "auth-token-ttl",
         Kind::Number,
-        "Seconds that a token lives after its last use [300].",
+        "The lifetime of an auth token after its last use, in seconds [300].",
         set!(auth_token_ttl = number),
     ),
     sets(
         "auth-token",
         Kind::Text,
-        "Tokens of users: simple, or jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m [simple].",
+        "The auth token type: simple, or jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m [simple].",
         set!(json_web_tokens = tokens),
     ),
     sets(
         "experimental-watch-progress-notify-interval",
         Kind::Time,
-        "How often watches that want it hear that nothing happened [10m].",
+        "The interval between watch progress notifications [10m].",
         set!(watch_progress_notify_interval = time),
     ),
     sets(
@@ -295,36 +300,39 @@ const FLAGS: &[Flag] = &[
     sets(
         "grpc-keepalive-interval",
         Kind::Time,
-        "How long a connection may be silent before it is probed; 0 for ever [2h].",
+        "Idle time before a keepalive ping; 0 disables pings [2h].",
         set!(grpc_keepalive_interval = time),
     ),
     sets(
         "grpc-keepalive-timeout",
         Kind::Time,
-        "How long a client that is probed may stay silent [20s].",
+        "The timeout of a keepalive ping [20s].",
         set!(grpc_keepalive_timeout = time),
     ),
-    notes("grpc-keepalive-min-time", Kind::Time, "5s", "Clients may probe as often as they like."),
+    notes("grpc-keepalive-min-time", Kind::Time, "5s", "Keepalive pings from clients are not limited."),
     sets(
         "socket-reuse-port",
         Kind::Bool,
-        "Let other processes listen on the same ports.",
+        "Set SO_REUSEPORT, so that other processes can listen on the same ports.",
         set!(socket_reuse_port = switch),
     ),
-    notes("socket-reuse-address", Kind::Bool, "true", "It is always so."),
+    notes("socket-reuse-address", Kind::Bool, "true", "SO_REUSEADDR is always set."),
     sets("tls-min-version", Kind::Text, "TLS1.2 or TLS1.3 [TLS1.2].", |settings, text| {
         settings.tls.set_least(text)
     }),
-    sets("tls-max-version", Kind::Text, "The same of the newest [TLS1.3].", |settings, text| {
-        settings.tls.set_most(text)
-    }),
+    sets(
+        "tls-max-version",
+        Kind::Text,
+        "The maximum TLS version: TLS1.2 or TLS1.3 [TLS1.3].",
+        |settings, text| settings.tls.set_most(text),
+    ),
     sets("cipher-suites", Kind::Text, "Cipher suites of TLS 1.2, by Go's names [all].", |settings, text| {
         settings.tls.set_suites(&list(text))
     }),
     sets(
         "metrics",
         Kind::Text,
-        "How much /metrics tells: basic, or extensive with how long calls take [basic].",
+        "The level of detail of /metrics: basic, or extensive to add request latencies [basic].",
         set!(extensive_metrics = detail),
     ),
     sets(
@@ -333,41 +341,46 @@ const FLAGS: &[Flag] = &[
         "debug, info, warn, error, panic or fatal [RUST_LOG, or warn].",
         set!(log_level = level),
     ),
-    sets("debug", Kind::Bool, "As --log-level debug.", |settings, text| {
+    sets("debug", Kind::Bool, "Same as --log-level debug.", |settings, text| {
         settings.log_level = if switch(text)? { Some("debug") } else { settings.log_level };
         Ok(())
     }),
     sets(
         "log-outputs",
         Kind::Text,
-        "Where the log goes: stderr, stdout or a file [stderr].",
+        "The log output: stderr, stdout or a file [stderr].",
         set!(log_outputs = outputs),
     ),
-    sets("logger", Kind::Text, "zap, or capnslog; the log's form is one for both.", |_, text| match text {
+    sets("logger", Kind::Text, "zap or capnslog; both use the same log format.", |_, text| match text {
         "zap" | "capnslog" => Ok(()),
         _ => Err(format!("unknown logger option {text:?}")),
     }),
-    notes("log-package-levels", Kind::Text, "", "RUST_LOG has such levels."),
+    notes("log-package-levels", Kind::Text, "", "Use RUST_LOG for per-module levels."),
     refuses("enable-log-rotation", Kind::Bool, "false", NO_ROTATION),
     notes("log-rotation-config-json", Kind::Text, "", NO_ROTATION),
-    notes("log-format", Kind::Text, "json", "The log has a form of its own."),
+    notes("log-format", Kind::Text, "json", "The log format is fixed."),
     notes("max-snapshots", Kind::Number, "5", "Old snapshots are not kept."),
     notes("max-wals", Kind::Number, "5", NO_WAL),
-    notes("snapshot-catchup-entries", Kind::Number, "5000", "It is --snapshot-count."),
-    notes("experimental-snapshot-catchup-entries", Kind::Number, "5000", "It is --snapshot-count."),
+    notes("snapshot-catchup-entries", Kind::Number, "5000", "Use --snapshot-count."),
+    notes("experimental-snapshot-catchup-entries", Kind::Number, "5000", "Use --snapshot-count."),
     notes("backend-bbolt-freelist-type", Kind::Text, "map", NO_BOLT),
     notes("experimental-backend-bbolt-freelist-type", Kind::Text, "array", NO_BOLT),
-    notes("backend-batch-interval", Kind::Time, "", "What waits is written together."),
-    notes("backend-batch-limit", Kind::Number, "0", "What waits is written together."),
-    notes("max-concurrent-streams", Kind::Number, "4294967295", "A connection may have 65536 calls at once."),
+    notes("backend-batch-interval", Kind::Time, "", "Pending writes are always batched."),
+    notes("backend-batch-limit", Kind::Number, "0", "Pending writes are always batched."),
+    notes(
+        "max-concurrent-streams",
+        Kind::Number,
+        "4294967295",
+        "The limit is 65536 concurrent streams per connection.",
+    ),
     sets(
         "enable-grpc-gateway",
         Kind::Bool,
-        "Serve the methods of gRPC as JSON too, under /v3/.",
+        "Enable the gRPC gateway, which serves the API as JSON under /v3/.",
         set!(json_gateway = switch),
     ),
-    notes("raft-read-timeout", Kind::Time, "5s", "Members notice silence by heartbeats."),
-    notes("raft-write-timeout", Kind::Time, "5s", "Members notice silence by heartbeats."),
+    notes("raft-read-timeout", Kind::Time, "5s", "Unresponsive peers are detected by heartbeats."),
+    notes("raft-write-timeout", Kind::Time, "5s", "Unresponsive peers are detected by heartbeats."),
     refuses("discovery", Kind::Text, "", NO_DISCOVERY),
     refuses("discovery-srv", Kind::Text, "", NO_DISCOVERY),
     refuses("discovery-endpoints", Kind::Text, "", NO_DISCOVERY),
@@ -379,29 +392,24 @@ const FLAGS: &[Flag] = &[
         "strict-reconfig-check",
         Kind::Bool,
         "true",
-        "Changes of members that would cost the majority are always refused.",
+        "Reconfigurations that would lose quorum are always rejected.",
     ),
-    notes(
-        "pre-vote",
-        Kind::Bool,
-        "true",
-        "A member always asks whether it could win before it wants to lead.",
-    ),
+    notes("pre-vote", Kind::Bool, "true", "Pre-vote is always enabled."),
     refuses("enable-v2", Kind::Bool, "false", NO_V2),
     refuses("experimental-enable-v2v3", Kind::Text, "", NO_V2),
     notes("v2-deprecation", Kind::Text, "not-yet", NO_V2),
-    refuses("proxy", Kind::Text, "off", "It is no proxy."),
-    notes("proxy-failure-wait", Kind::Number, "5000", "It is no proxy."),
-    notes("proxy-refresh-interval", Kind::Number, "30000", "It is no proxy."),
-    notes("proxy-dial-timeout", Kind::Number, "1000", "It is no proxy."),
-    notes("proxy-write-timeout", Kind::Number, "5000", "It is no proxy."),
-    notes("proxy-read-timeout", Kind::Number, "0", "It is no proxy."),
-    notes("cors", Kind::Text, "*", "Nothing is served to scripts of web pages."),
-    refuses("host-whitelist", Kind::Text, "*", "The host that a request names is not looked at."),
+    refuses("proxy", Kind::Text, "off", "Proxy mode is not supported."),
+    notes("proxy-failure-wait", Kind::Number, "5000", "Proxy mode is not supported."),
+    notes("proxy-refresh-interval", Kind::Number, "30000", "Proxy mode is not supported."),
+    notes("proxy-dial-timeout", Kind::Number, "1000", "Proxy mode is not supported."),
+    notes("proxy-write-timeout", Kind::Number, "5000", "Proxy mode is not supported."),
+    notes("proxy-read-timeout", Kind::Number, "0", "Proxy mode is not supported."),
+    notes("cors", Kind::Text, "*", "CORS is not supported."),
+    refuses("host-whitelist", Kind::Text, "*", "The Host header is not checked."),
     sets(
         "self-signed-cert-validity",
         Kind::Number,
-        "Years for which a certificate is good that is made [1].",
+        "The validity of self-signed certificates, in years [1].",
         set!(made_years = number),
     ),
     notes("enable-pprof", Kind::Bool, "false", "There is no /debug/pprof."),
@@ -413,7 +421,7 @@ const FLAGS: &[Flag] = &[
     sets(
         "experimental-enable-lease-checkpoint",
         Kind::Bool,
-        "Note every 5 minutes what is left of long leases, for members that start or join. All members need it.",
+        "Checkpoint the remaining TTL of long leases every 5 minutes, for members that restart or join. Set it on all members.",
         set!(lease_checkpoints = switch),
     ),
     notes("experimental-enable-lease-checkpoint-persist", Kind::Bool, "false", LASTING_CHECKPOINTS),
@@ -423,17 +431,17 @@ const FLAGS: &[Flag] = &[
         "experimental-peer-skip-client-san-verification",
         Kind::Bool,
         "false",
-        "Names in members' certificates are looked at by --peer-cert-allowed-* alone.",
+        "Names in peer certificates are checked only by --peer-cert-allowed-*.",
     ),
-    notes("experimental-downgrade-check-time", Kind::Time, "5s", "There are no downgrades."),
+    notes("experimental-downgrade-check-time", Kind::Time, "5s", "Downgrades are not supported."),
     notes("experimental-memory-mlock", Kind::Bool, "false", "Memory is not locked."),
     notes(
         "experimental-warning-unary-request-duration",
         Kind::Time,
         "300ms",
-        "Metrics tell how long calls take.",
+        "Request latencies are reported as metrics.",
     ),
-    notes("experimental-max-learners", Kind::Number, "1", "There is one learner at a time."),
+    notes("experimental-max-learners", Kind::Number, "1", "The limit is one learner at a time."),
     notes(
         "experimental-txn-mode-write-with-shared-buffer",
         Kind::Bool,
@@ -444,9 +452,14 @@ const FLAGS: &[Flag] = &[
         "experimental-bootstrap-defrag-threshold-megabytes",
         Kind::Number,
         "0",
-        "The data is defragmented by itself.",
+        "Defragmentation is automatic.",
     ),
-    notes("experimental-stop-grpc-service-on-defrag", Kind::Bool, "false", "Defragmenting stops nothing."),
+    notes(
+        "experimental-stop-grpc-service-on-defrag",
+        Kind::Bool,
+        "false",
+        "Defragmentation does not block requests.",
+    ),
     notes("experimental-enable-distributed-tracing", Kind::Bool, "false", NO_TRACING),
     notes("experimental-distributed-tracing-address", Kind::Text, "localhost:4317", NO_TRACING),
     notes("experimental-distributed-tracing-service-name", Kind::Text, "etcd", NO_TRACING),
@@ -456,9 +469,9 @@ const FLAGS: &[Flag] = &[
         "force-new-cluster",
         Kind::Bool,
         "false",
-        "A majority that is lost is not invented: restore a snapshot.",
+        "Forcing a new cluster is not supported: restore a snapshot.",
     ),
-    notes("unsafe-no-fsync", Kind::Bool, "false", "Writes are synced all the same."),
+    notes("unsafe-no-fsync", Kind::Bool, "false", "Writes are always synced."),
 ];
 
 /// All flags of TLS.
@@ -467,70 +480,70 @@ const TLS: &[TlsFlag] = &[
         key: "cert-file",
         names: ["cert-file", "peer-cert-file"],
         kind: Kind::Text,
-        help: "The certificate to show, PEM; read again when it changes.",
+        help: "The TLS certificate, PEM; reloaded when it changes.",
         set: set!(certificate = file),
     },
     TlsFlag {
         key: "key-file",
         names: ["key-file", "peer-key-file"],
         kind: Kind::Text,
-        help: "Its private key, PEM.",
+        help: "The certificate's private key, PEM.",
         set: set!(key = file),
     },
     TlsFlag {
         key: "client-cert-file",
         names: ["client-cert-file", "peer-client-cert-file"],
         kind: Kind::Text,
-        help: "What to show to members that are called, if not the same.",
+        help: "The client certificate for connections to peers, if it differs from the serving certificate.",
         set: set!(client_certificate = file),
     },
     TlsFlag {
         key: "client-key-file",
         names: ["client-key-file", "peer-client-key-file"],
         kind: Kind::Text,
-        help: "Its private key, PEM.",
+        help: "The certificate's private key, PEM.",
         set: set!(client_key = file),
     },
     TlsFlag {
         key: "trusted-ca-file",
         names: ["trusted-ca-file", "peer-trusted-ca-file"],
         kind: Kind::Text,
-        help: "The authority of others, PEM; as in etcd, only those with a certificate of it are let in.",
+        help: "The trusted CA, PEM; as in etcd, setting it requires a client certificate signed by it.",
         set: set!(authority = file),
     },
     TlsFlag {
         key: "client-cert-auth",
         names: ["client-cert-auth", "peer-client-cert-auth"],
         kind: Kind::Bool,
-        help: "Let in only those with a certificate, and take the name in a client's for its user.",
+        help: "Require a client certificate, and use its common name as the username.",
         set: set!(asks_clients = switch),
     },
     TlsFlag {
         key: "crl-file",
         names: ["client-crl-file", "peer-crl-file"],
         kind: Kind::Text,
-        help: "Certificates that were revoked, PEM.",
+        help: "The certificate revocation list, PEM.",
         set: set!(revoked = file),
     },
     TlsFlag {
         key: "allowed-cn",
         names: ["", "peer-cert-allowed-cn"],
         kind: Kind::Text,
-        help: "Let in only certificates with one of these common names.",
+        help: "Accept only certificates with one of these common names.",
         set: set!(allowed_names = words),
     },
     TlsFlag {
         key: "allowed-hostname",
         names: ["client-cert-allowed-hostname", "peer-cert-allowed-hostname"],
         kind: Kind::Text,
-        help: "Let in only certificates that are for one of these hosts.",
+        help: "Accept only certificates that are valid for one of these hosts.",
         set: set!(allowed_hosts = words),
     },
     TlsFlag {
         key: "auto-tls",
         names: ["auto-tls", "peer-auto-tls"],
         kind: Kind::Bool,
-        help: "Make a certificate if none is given, which hides what is said and proves nothing.",
+        help: "Generate a self-signed certificate if none is given; it encrypts traffic but authenticates nobody.",
         set: set!(automatic = switch),
     },
 ];
