@@ -1,4 +1,4 @@
-//! What a kubelet is told at its start.
+//! The kubelet's configuration.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -94,7 +94,7 @@ pub struct Config {
     pub eviction_max_pod_grace: Duration,
     /// How long the node goes on to report pressure after it was last seen; default 5 min.
     pub eviction_pressure_transition: Duration,
-    /// How long pods have to end when the machine is about to go; default none, and they go with it. Somebody has to tell the kubelet:
+    /// How long pods have to end when the node is shutting down; default none, and they go with it. Somebody has to tell the kubelet:
     /// [`Agent::with_shutdown_source`](crate::Agent::with_shutdown_source).
     pub shutdown_grace: ShutdownGrace,
     /// Port of the [`KubeletServer`](crate::KubeletServer), told to the API server; default 10250, 0 for none.

@@ -77,7 +77,7 @@
 //! pods, those that it has end by their priority, and the machine waits until the API server knows. Static pods run again when it is back.
 //!
 //! # Limits
-//! - Volumes are files from the API, `emptyDir`, `hostPath` and claims. Any other, as `csi`, `image` or `nfs`
+//! - Volumes are files from the API, `emptyDir`, `hostPath` and PVCs. Any other, as `csi`, `image` or `nfs`
 //!   in a pod, keeps it from starting.
 //! - A driver's volume is touched once the node's status says that it is in use and attached, if the cluster has a
 //!   CSIDriver of that name that wants volumes attached. Without one nobody waits.
@@ -94,14 +94,14 @@
 //!
 //! # Map
 //! - [`Agent`] is the whole of it, [`Config`] its settings ([`EvictionHard`] among them), which [`Settings`] reads from a
-//!   kubelet's configuration file, [`Clock`] its time, [`Error`] what can go wrong; [`KubeletServer`] ([`server`]) serves logs, commands, ports and
-//!   measurements to the API server.
+//!   kubelet's configuration file, [`Clock`] its time, [`Error`] what can go wrong; [`KubeletServer`] ([`server`]) serves logs, exec, port forwarding and
+//!   metrics to the API server.
 //! - [`identity`] gets the node's certificates and renews them.
 //! - [`seam`] has the traits and their plain values: [`seam::Runtime`], [`seam::ImageService`],
 //!   [`seam::NetworkPlugin`], [`seam::StoragePlugin`], [`seam::ShutdownSource`].
 //! - [`runtime`] implements the first two without anybody else: [`runtime::embedded`] with supervisors
 //!   ([`shim`]), [`image`]s and the routed [`network`]; [`runtime::fake`] runs nothing. [`adapter`]
-//!   implements them over others: [`adapter::cri`] for containerd and CRI-O, `adapter::logind` for the end of the machine.
+//!   implements them over others: [`adapter::cri`] for containerd and CRI-O, `adapter::logind` for graceful node shutdown.
 //! - `agent` hands pods, the API server's and static ones, to workers; `worker` looks, asks and acts for one
 //!   pod, which it holds compressed while nothing happens; `pod` holds what it asks: decisions as functions from values to values.
 //! - `devices` gives containers what device plugins have, and `claims` what pods claim from DRA drivers; `plugins` finds
@@ -111,8 +111,8 @@
 //! - `testing` (feature): what every implementation of a seam has to pass, with a network and a driver in
 //!   memory.
 //! - `cgroups` weighs and limits the node's, the QoS and the pods' cgroups.
-//! - `stats` says what the node, its pods and their containers use, and `metrics` what the agent does.
-//! - `node` keeps the Node object and its Lease; `ledger` notes which pods are this agent's; `events` tells `kubectl describe`;
+//! - `stats` says what the node, its pods and their containers use, and `metrics` what the kubelet does.
+//! - `node` keeps the Node object and its Lease; `ledger` notes which pods are this kubelet's; `events` tells `kubectl describe`;
 //!   `rpc` speaks gRPC on sockets.
 
 pub mod adapter;

@@ -1,4 +1,4 @@
-//! Control groups, version 1, 2 and the hybrid of both: groups and their limits, moving processes into them, counting kills for want of
+//! Cgroups, v1, v2 and hybrid: groups and their limits, moving processes into them, counting kills for want of
 //! memory, statistics, killing what is left, removing.
 //!
 //! A group is named by its path below each hierarchy's root, as in `/kubepods/burstable/pod<uid>`.

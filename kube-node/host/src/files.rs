@@ -1,4 +1,4 @@
-//! State on disk that neither a power cut nor a full disk leaves by halves. All of this blocks.
+//! Atomic, durable state files that survive a power loss or a full disk. All functions block.
 
 use std::{
     ffi::OsString,

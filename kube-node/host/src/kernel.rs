@@ -1,4 +1,4 @@
-//! What the machine's kernel is and has.
+//! Kernel version and feature detection.
 
 use std::str::FromStr;
 

@@ -1,4 +1,4 @@
-//! How much disk a folder takes.
+//! Disk usage of a directory.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What a runtime pushes.
+//! Container runtime events.
 
 use super::{ContainerId, SandboxId};
 

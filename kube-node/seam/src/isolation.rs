@@ -1,4 +1,4 @@
-//! What a runtime says that it can do for pods.
+//! The isolation features that a runtime supports.
 
 use serde::{Deserialize, Serialize};
 

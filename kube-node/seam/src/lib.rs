@@ -1,5 +1,5 @@
 //! The three seams of a node: [`Runtime`] with [`ImageService`] for containers, [`NetworkPlugin`] for the pod network, [`StoragePlugin`] for
-//! volumes. Beside them [`ShutdownSource`] tells that the machine is about to go. All are object-safe and speak the plain values of this module;
+//! volumes. Beside them [`ShutdownSource`] tells that the node is shutting down. All are object-safe and speak the plain values of this module;
 //! adapters map them to CRI, CNI and CSI.
 //!
 //! Rules that hold for every method of every seam:

@@ -1,4 +1,4 @@
-//! How far a pull or an import is.
+//! Progress of an image pull or import.
 
 use std::io::{self, Read};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Who tells a node that its machine is about to go.
+//! Notifications for graceful node shutdown.
 
 use std::{any::Any, fmt, time::Duration};
 
@@ -7,7 +7,7 @@ use futures::stream::BoxStream;
 
 use crate::Result;
 
-/// Tells when the machine is about to go, and has it wait while pods end.
+/// Reports a node shutdown, and delays it while pods terminate.
 #[async_trait]
 pub trait ShutdownSource: Send + Sync {
     /// Follows what becomes of the machine from now on. It should wait for a [`ShutdownHold`] for up to `needed`; one that will not wait so long is

@@ -1,4 +1,4 @@
-//! What a node uses that is not the kubelet's machine.
+//! Stats of a node that is not the kubelet's own host.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The storage seam: volumes that somebody else than the node provides.
+//! The storage seam: volumes provided by a driver.
 
 use std::{collections::BTreeMap, path::PathBuf};
 

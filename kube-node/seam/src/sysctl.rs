@@ -1,4 +1,4 @@
-//! Names of kernel parameters: how they are written, which namespace they belong to, where their files are.
+//! Sysctl names: their syntax, kernel namespaces and file paths.
 
 use std::path::PathBuf;
 

@@ -5,7 +5,7 @@
 //! the signal of [`stop_container`](crate::seam::Runtime::stop_container) (the runtime takes the image's), the number of processes in
 //! [`stats`](crate::seam::Runtime::stats) (0), and an unknown runtime handler looks like any other failure.
 //!
-//! Agent and runtime must have one cgroup driver. The runtime is asked for its own before each sandbox; where it can't be asked, as containerd before
+//! The kubelet and the runtime must use the same cgroup driver. The runtime is asked for its own before each sandbox; where it can't be asked, as containerd before
 //! 2.0, [`CriConfig::cgroup_driver`] decides. A pod's cgroup is made and limited here before its first sandbox, and removed with its last. systemd is
 //! told of slices over the system bus, which takes the feature `logind`; without it their limits are lost when systemd reloads, until the kubelet writes them again.
 

@@ -1,4 +1,4 @@
-//! What pods may use of the node: what they were admitted with, until there is room for what a resize asks for.
+//! Allocated resources of pods: what they were admitted with, until a resize fits on the node.
 
 use std::{collections::BTreeMap, sync::Arc};
 

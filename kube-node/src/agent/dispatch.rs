@@ -1,4 +1,4 @@
-//! Which pod goes to which worker.
+//! Dispatches pods to pod workers.
 
 mod audit;
 mod resizing;

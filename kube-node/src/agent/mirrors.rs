@@ -1,4 +1,4 @@
-//! Keeps a mirror in the API server for every static pod.
+//! Maintains a mirror pod in the API server for every static pod.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

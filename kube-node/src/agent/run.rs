@@ -63,7 +63,7 @@ pub struct Agent {
     attached: Attached,
     /// Static pods of the program around this kubelet.
     given: Vec<Arc<Pod>>,
-    /// Who tells when the machine is about to go.
+    /// The source of shutdown notifications.
     machine: Option<Arc<dyn ShutdownSource>>,
     claims: Arc<Claims>,
     metrics: Metrics,
@@ -124,7 +124,7 @@ impl Agent {
         Ok(self)
     }
 
-    /// Hears from `source` when the machine is about to go. The node takes no more pods then and is not ready, and its pods end in order, within
+    /// Hears from `source` when the node is shutting down. The node takes no more pods then and is not ready, and its pods end in order, within
     /// [`Config::shutdown_grace`]; without that nobody is asked.
     #[must_use]
     pub fn with_shutdown_source(self, source: Arc<dyn ShutdownSource>) -> Self {

@@ -1,4 +1,4 @@
-//! What is prepared on this node, in memory and on disk.
+//! The ResourceClaims prepared on this node, in memory and on disk.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! What is written down of claims, in the words of upstream's kubelet.
+//! The DRA checkpoint, in the format of upstream's kubelet.
 
 use std::{
     collections::BTreeMap,

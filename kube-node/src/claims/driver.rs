@@ -1,4 +1,4 @@
-//! What a driver is asked.
+//! Calls to a DRA driver.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The drivers that have registered.
+//! The registered DRA drivers.
 
 use std::{collections::BTreeMap, sync::Arc};
 

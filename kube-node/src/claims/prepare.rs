@@ -1,4 +1,4 @@
-//! Claims over the life of pods.
+//! Prepares and unprepares the ResourceClaims of pods.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! Which claims a pod has, and whether it may use them. Pure.
+//! Which ResourceClaims a pod references, and whether it may use them. Pure.
 
 use k8s_openapi::api::{
     core::v1::{Container, Pod, PodResourceClaim},

@@ -1,4 +1,4 @@
-//! Who has which device.
+//! The device manager: tracks device allocations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! Names of resources.
+//! Extended resource names.
 
 /// Whether a plugin may call its resource so: a domain that is not Kubernetes' own, and a name. An API server refuses the whole status of a node that
 /// has a resource of another name.

@@ -1,4 +1,4 @@
-//! A plugin that has registered.
+//! A registered device plugin.
 
 use std::{path::Path, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Asks the cluster for a certificate.
+//! Requests a certificate with a CertificateSigningRequest.
 
 use std::time::Duration;
 

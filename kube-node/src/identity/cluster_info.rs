@@ -1,4 +1,4 @@
-//! How a newcomer knows the cluster: by what it publishes, signed with the newcomer's own token, and by the hash of its CA's key.
+//! Token discovery: verifies the cluster-info ConfigMap by its bootstrap token signature and the hash of the CA's key.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::{BootstrapToken, KeyHash};
 const KUBECONFIG: &str = "kubeconfig";
 const SIGNATURE: &str = "jws-kubeconfig-";
 
-/// Why a newcomer does not believe that this is the cluster.
+/// Why token discovery failed to verify the cluster.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiscoveryError {
@@ -41,12 +41,12 @@ pub enum DiscoveryError {
         /// The hash of the CA's key.
         found: KeyHash,
     },
-    /// What it publishes is not what newcomers need.
+    /// The cluster-info ConfigMap lacks something that a joining node needs.
     #[error("the cluster-info ConfigMap has no {0}")]
     Incomplete(&'static str),
 }
 
-/// What a cluster says of itself to newcomers.
+/// The content of the cluster-info ConfigMap, for joining nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterInfo {

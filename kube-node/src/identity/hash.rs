@@ -6,7 +6,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::{Error, Result};
 
-/// The hash of a CA's public key, written `sha256:HEX`: by it a newcomer knows the right cluster.
+/// The hash of a CA's public key, written `sha256:HEX`: a joining node verifies the cluster with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyHash([u8; 32]);
 

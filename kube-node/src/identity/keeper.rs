@@ -1,4 +1,4 @@
-//! Keeps one certificate: in a file, in use, and renewed in time.
+//! Stores and rotates one certificate.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | [`ClientIdentity`] | who the node is to the API server: a [`kube::Client`] that always shows the newest certificate |
 //! | [`ServingIdentity`] | what the kubelet serves logs and commands with, as something that TLS asks at each handshake |
-//! | [`ClusterInfo`] | what a cluster says of itself to a newcomer, believed by [`BootstrapToken`] and [`KeyHash`] |
+//! | [`ClusterInfo`] | the cluster-info ConfigMap, verified with [`BootstrapToken`] and [`KeyHash`] |
 //!
 //! Both identities are kept in a folder under upstream's names (`kubelet-client-current.pem`, `kubelet-server-current.pem`) and renewed after 70 to
 //! 90 % of their life, without a restart. One that has ended can renew nothing: the machine needs a token again.
@@ -31,9 +31,9 @@
 //!     Some(identity) => identity,
 //!     None => ClientIdentity::request(&config, &newcomer, connect).await?,
 //! };
-//! let client = identity.client(); // for the agent
+//! let client = identity.client(); // for the kubelet
 //! let serving = ServingIdentity::open(&config)?;
-//! let resolver = serving.resolver(); // for the agent's server
+//! let resolver = serving.resolver(); // for the kubelet's server
 //! tokio::spawn(identity.run(shutdown.clone()));
 //! tokio::spawn(serving.run(client, shutdown));
 //! # let _ = resolver;

@@ -1,4 +1,4 @@
-//! What a node asks to be.
+//! The node's certificate requests.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

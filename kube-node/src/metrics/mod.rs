@@ -1,4 +1,4 @@
-//! What the kubelet counts about itself, under upstream's names: for `/metrics` and `/metrics/probes`.
+//! The kubelet's own metrics, under upstream's names: for `/metrics` and `/metrics/probes`.
 
 mod histogram;
 mod probes;

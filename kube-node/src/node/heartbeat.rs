@@ -46,7 +46,7 @@ pub(crate) struct Heartbeat {
     /// Whether the node is short of memory, disk or processes.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
     pub(crate) devices: Arc<Devices>,
-    /// Whether the machine is about to go.
+    /// Whether the node is shutting down.
     pub(crate) closing: watch::Receiver<bool>,
     pub(crate) attached: Attached,
     /// Becomes true once the node is registered and Ready.
@@ -243,7 +243,7 @@ impl Heartbeat {
         Ok(())
     }
 
-    /// Follows what others say of the node: its pod ranges, and what it has that only they know of.
+    /// Follows what others say of the node: its pod CIDRs, and what it has that only they know of.
     async fn follow(&self) {
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name));
         let mut events =
@@ -271,7 +271,7 @@ impl Heartbeat {
         }
     }
 
-    /// Tells the runtime the node's pod ranges, unless it knows.
+    /// Tells the runtime the node's pod CIDRs, unless it knows.
     async fn pass_on_cidrs(&self, spec: NodeSpec, told: &mut Vec<IpNet>) {
         let texts = spec.pod_cidrs.unwrap_or_else(|| spec.pod_cidr.into_iter().collect());
         let cidrs: Vec<IpNet> = texts.iter().filter_map(|text| text.parse().ok()).collect();

@@ -1,4 +1,4 @@
-//! What the machine is, out of `/proc`, `/sys` and `/etc`.
+//! Machine information from `/proc`, `/sys` and `/etc`.
 
 use std::path::Path;
 

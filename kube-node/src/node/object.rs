@@ -116,7 +116,7 @@ pub(crate) struct Measured {
     /// The volumes that have to stay attached; `None` if that cannot be seen now.
     pub(crate) volumes_in_use: Option<Vec<String>>,
     pub(crate) devices: Amounts,
-    /// Whether the machine is about to go.
+    /// Whether the node is shutting down.
     pub(crate) closing: bool,
 }
 

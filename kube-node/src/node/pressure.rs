@@ -1,4 +1,4 @@
-//! When the node counts as short of memory, disk or processes: the hard thresholds of upstream's eviction manager.
+//! Memory, disk and PID pressure: the hard thresholds of upstream's eviction manager.
 
 use std::{str::FromStr, time::Duration};
 

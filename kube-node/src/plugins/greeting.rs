@@ -1,4 +1,4 @@
-//! One plugin, from its socket's first sight to its end.
+//! Registration and deregistration of one plugin.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The folder of plugins, kept up with.
+//! Watches the plugin registration directory.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},

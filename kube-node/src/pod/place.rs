@@ -1,4 +1,4 @@
-//! Whether a node is one of those that a pod asks for, as upstream's kubelet checks before it takes the pod.
+//! Node selector and node affinity admission, as in upstream's kubelet.
 
 use std::collections::BTreeMap;
 

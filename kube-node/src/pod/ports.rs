@@ -1,4 +1,4 @@
-//! Ports of the machine that pods take.
+//! Host ports of pods.
 
 use k8s_openapi::api::core::v1::Pod;
 

@@ -1,4 +1,4 @@
-//! Which pods a node takes that is short of something, and which it never evicts.
+//! Which pods are admitted under node pressure, and which are never evicted.
 
 use k8s_openapi::api::core::v1::{Pod, Toleration};
 

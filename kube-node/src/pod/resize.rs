@@ -1,4 +1,4 @@
-//! Resources that change while a pod runs: what its containers may use, what they have, and what is to be done about the difference.
+//! In-place pod resize: allocated and actual resources, and how to reconcile them.
 
 use std::collections::BTreeMap;
 
@@ -209,7 +209,7 @@ pub(crate) fn adopted(
     }
 }
 
-/// The smallest limit that a control group takes, in thousandths of a CPU.
+/// The smallest limit that a cgroup takes, in thousandths of a CPU.
 const LEAST_CPU: i64 = 10;
 
 fn as_found(mut told: ResourceRequirements, found: &Resources) -> ResourceRequirements {

@@ -1,4 +1,4 @@
-//! What to tell the API server about a pod.
+//! Computes a pod's status.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Which kernel parameters a pod may set.
+//! Which sysctls a pod may set.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube_node_host::kernel::Version;

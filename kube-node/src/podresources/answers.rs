@@ -1,4 +1,4 @@
-//! What is answered.
+//! PodResources API responses.
 
 use std::sync::Arc;
 

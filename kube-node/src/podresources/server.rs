@@ -1,4 +1,4 @@
-//! The socket.
+//! The PodResources gRPC server.
 
 use std::{path::Path, time::Duration};
 

@@ -1,4 +1,4 @@
-//! When a row of probe results counts.
+//! Success and failure thresholds of probes.
 
 /// Turns single results into a verdict by the probe's thresholds.
 #[derive(Debug, Clone)]

@@ -1,4 +1,4 @@
-//! What the kubelet tells of itself: `/pods` and `/configz`.
+//! The `/pods` and `/configz` endpoints.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Joining the process of a container.
+//! Attaching to a container.
 
 use std::path::{Path, PathBuf};
 

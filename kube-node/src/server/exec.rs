@@ -1,4 +1,4 @@
-//! Commands in containers, and the streams of their main processes.
+//! Exec and attach.
 
 mod process;
 mod socket;

@@ -1,4 +1,4 @@
-//! Who gets an answer.
+//! Authentication and authorization of requests.
 
 use http::request::Parts;
 use http::{Response, StatusCode};

@@ -1,4 +1,4 @@
-//! The kubelet's HTTP interface, which the API server uses for logs, commands and ports: a tower service over a [`Runtime`].
+//! The kubelet's HTTP interface, which the API server uses for logs, exec and port forwarding: a tower service over a [`Runtime`].
 //!
 //! | path | what it does |
 //! |---|---|
@@ -28,7 +28,7 @@
 //!
 //! # Metrics
 //! CPU time and memory are those of the moment; `usageNanoCores` is a mean of 10 s or more. Files of volumes and logs are counted once a minute
-//! at most. Page faults, network and memory with all page cache are told of pods whose control groups are on this machine; any other
+//! at most. Page faults, network and memory with all page cache are told of pods whose cgroups are on this machine; any other
 //! pod uses what its containers do.
 //!
 //! # Upgrades

@@ -1,4 +1,4 @@
-//! Which connections may become something else than HTTP, and how they do.
+//! HTTP connection upgrades.
 
 use std::time::Duration;
 

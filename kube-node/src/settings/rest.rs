@@ -1,4 +1,4 @@
-//! Fields of a `KubeletConfiguration` that say nothing new to this kubelet: those without an effect, and those of which it can keep to one value only.
+//! Fields of a `KubeletConfiguration` that are ignored, or of which only some values are supported.
 
 use serde_json::{Value, json};
 

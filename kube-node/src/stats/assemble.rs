@@ -1,4 +1,4 @@
-//! Puts together what was measured.
+//! Assembles collected stats into a summary.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -36,7 +36,7 @@ pub(super) struct Inputs {
     pub(super) members: Vec<(Member, ContainerStats)>,
     /// The kubelet's pods by uid.
     pub(super) pods: HashMap<String, Kept>,
-    /// What their control groups say, and that of all of them.
+    /// What their cgroups say, and that of all of them.
     pub(super) groups: HashMap<String, Found>,
     pub(super) all_pods: Option<Usage>,
     /// What takes longer to find out; none where only CPU and memory are asked for.

@@ -1,4 +1,4 @@
-//! Asks the runtime and looks at the machine.
+//! Collects stats from the runtime and the host.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -110,7 +110,7 @@ impl Collector {
         self.disks.lock().await.look(config, pods, self.clock.now()).await
     }
 
-    /// Looks at the machine, and at the control groups of the pods that these containers are in.
+    /// Looks at the machine, and at the cgroups of the pods that these containers are in.
     async fn look(&self, members: &[(Member, ContainerStats)], detail: Detail) -> Result<Seen> {
         let below_root = |group: &str| {
             self.agent.as_ref().map_or_else(|| group.to_owned(), |(config, _)| config.cgroup(group))

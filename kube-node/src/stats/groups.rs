@@ -1,4 +1,4 @@
-//! What the control groups of this machine say of pods.
+//! Pod stats from this host's cgroups.
 
 use std::{collections::HashMap, path::Path};
 

@@ -1,4 +1,4 @@
-//! What this machine uses, out of `/proc`.
+//! Node stats from `/proc`.
 
 use jiff::Timestamp;
 

@@ -3,7 +3,7 @@
 //! | what | where it is from |
 //! |---|---|
 //! | containers | the [runtime](crate::seam::Runtime), which every one can say |
-//! | pods, their network, page faults, throttling, block I/O, page cache, swap | control groups of this machine, where the pod has one under upstream's name; else the containers' sum |
+//! | pods, their network, page faults, throttling, block I/O, page cache, swap | cgroups of this machine, where the pod has one under upstream's name; else the containers' sum |
 //! | the node | `/proc`, unless the [runtime knows better](crate::seam::Runtime::node_stats) |
 //! | volumes and logs | their files, counted once a minute at most |
 //!

@@ -1,4 +1,4 @@
-//! How fast CPU time grows.
+//! CPU usage rates.
 
 use std::collections::HashMap;
 

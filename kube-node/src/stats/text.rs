@@ -1,4 +1,4 @@
-//! Metrics as text, as Prometheus reads them (version 0.0.4).
+//! The Prometheus text format (version 0.0.4).
 
 use std::fmt::{Display, Write};
 

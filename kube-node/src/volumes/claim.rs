@@ -1,4 +1,4 @@
-//! What is behind a claim.
+//! Resolves a PVC to its volume.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Volumes that are files and folders of the machine. All of this blocks.
+//! `hostPath` and local volumes. All of this blocks.
 
 use std::{
     fs::{self, FileType},

@@ -1,4 +1,4 @@
-//! Notes on disk about volumes of drivers. All of this blocks.
+//! On-disk records of CSI volumes. All of this blocks.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,4 @@
-//! What a pod claims of the node's devices: made ready before it begins, and taken back after it has ended.
+//! Prepares a pod's ResourceClaims before it starts, and unprepares them after it terminates.
 
 use std::time::Duration;
 

@@ -75,7 +75,7 @@ pub(crate) struct Context {
     /// Whether the node is short of memory, disk or processes.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
     pub(crate) devices: Arc<Devices>,
-    /// Whether the machine is about to go.
+    /// Whether the node is shutting down.
     pub(crate) closing: watch::Receiver<bool>,
     pub(crate) stages: Stages,
     pub(crate) metrics: crate::metrics::Metrics,

@@ -1,4 +1,4 @@
-//! Telling the API server about a pod.
+//! Reports pod status to the API server.
 
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube::{

@@ -1,4 +1,4 @@
-//! Giving running containers other resources.
+//! In-place resize of running containers.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 

@@ -1,4 +1,4 @@
-//! Keeps a pod served when its worker panics.
+//! Restarts a pod worker that panics.
 
 use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
 

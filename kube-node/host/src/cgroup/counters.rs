@@ -1,4 +1,4 @@
-//! What cAdvisor tells of a group besides its [`Usage`](super::Usage), by the files of either version.
+//! The counters that cAdvisor reports for a cgroup besides its [`Usage`](super::Usage), for cgroup v1 and v2.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The seam's resources in the words of the kernel and of OCI.
+//! Converts the seam's resources to cgroup and OCI values.
 
 use kube_node_seam::Resources;
 

@@ -1,4 +1,4 @@
-//! What a group uses, by the files of either version.
+//! Resource usage of a cgroup, for cgroup v1 and v2.
 
 use super::{Hierarchies, below, subfolders};
 

@@ -1,4 +1,4 @@
-//! Removing what others have filled.
+//! Safe removal of directories with untrusted content.
 
 use std::{ffi::OsStr, io, path::Path};
 

@@ -1,4 +1,4 @@
-//! What a file says, under the specification's names.
+//! The CDI spec file format.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! What containers need for their devices, out of the vendors' files.
+//! Resolves CDI device names to container edits.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,4 @@
-//! The life of a container.
+//! Container lifecycle.
 
 use std::path::PathBuf;
 use std::time::Duration;

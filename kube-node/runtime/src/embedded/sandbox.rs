@@ -1,4 +1,4 @@
-//! The life of a sandbox.
+//! Sandbox lifecycle.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

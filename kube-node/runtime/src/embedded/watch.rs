@@ -1,4 +1,4 @@
-//! What supervisors tell: ends of containers, and their own end.
+//! Events from pod supervisors: container exits, and the supervisor's own exit.
 
 use kube_node_seam::Result;
 use kube_node_seam::{ContainerState, RuntimeEventKind, SandboxId};

@@ -1,4 +1,4 @@
-//! Removing the layers and downloads that nobody needs.
+//! Garbage collection of unused layers and downloads.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirEntry};

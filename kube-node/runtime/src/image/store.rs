@@ -1,4 +1,4 @@
-//! What images there are.
+//! The image store.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -10,7 +10,7 @@ use kube_node_seam::{Error, Result};
 pub struct NetworkConfig {
     /// Where address leases are kept; made when missing. Must survive restarts of the kubelet, need not survive those of the machine.
     pub state_dir: PathBuf,
-    /// Destinations that pods reach under their own address, normally the whole cluster's pod range. Default: none, so that only the
+    /// Destinations that pods reach under their own address, normally the cluster CIDR. Default: none, so that only the
     /// node's own range is spared from masquerading.
     pub cluster_cidrs: Vec<IpNet>,
     /// Bytes of the largest packet. Default: 1500.

@@ -1,4 +1,4 @@
-//! Cables, addresses and routes.
+//! Veth pairs, addresses and routes.
 
 mod restore;
 
@@ -25,13 +25,13 @@ use netlink_packet_route::route::{
 use super::netlink::{Part, Socket, within};
 pub(super) use restore::HostEnd;
 
-/// The hardware address of every host end. Each cable is a network of its own, so they may be equal.
+/// The hardware address of every host end. Each veth pair is a network of its own, so they may be equal.
 const HOST_MAC: [u8; 6] = [0xee; 6];
 /// Makes what is not there, and fails when it is; or puts it in the place of what is there.
 const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
 const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
 
-/// One pod's cable.
+/// One pod's veth pair.
 #[derive(Clone, Debug)]
 pub(super) struct Cable {
     pub(super) host: HostEnd,
@@ -229,7 +229,7 @@ impl Host {
         routes.execute_unless((0, Message::DelLink(link)), &[rustix::io::Errno::NODEV]).map_err(failed)
     }
 
-    /// Makes the cable and both its ends' addresses and routes, or nothing.
+    /// Makes the veth pair and both its ends' addresses and routes, or nothing.
     pub(super) fn plug(&self, cable: &Cable) -> Result<()> {
         let netns = File::open(&cable.netns).map_err(Error::io(format!("open {}", cable.netns.display())))?;
         let routes = self.routes()?;

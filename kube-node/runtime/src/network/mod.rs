@@ -1,4 +1,4 @@
-//! The built-in pod network: routed, over one virtual cable per pod, without any plugin binary.
+//! The built-in pod network: routed, over one veth pair per pod, without any plugin binary.
 //!
 //! [`RoutedNetwork`] implements [`NetworkPlugin`](kube_node_seam::NetworkPlugin). A pod's interface is one end of a veth pair and has a single
 //! address (`/32`); the other end stays with the host, which routes that address to it. There is no bridge on purpose: on a bridge,
@@ -17,17 +17,17 @@
 //! | `config` | [`NetworkConfig`] |
 //! | `plugin` | the seam's methods |
 //! | `lease` | addresses: a bitmap's worth of files that outlive restarts |
-//! | `link` | cables, addresses and routes by rtnetlink |
+//! | `link` | veth pairs, addresses and routes by rtnetlink |
 //! | `filter` | the nftables table |
 //! | `undo` | what the host was like before |
 //! | `netlink`, `nft` | the kernel's protocol and nftables' part of it |
 //! | `resolv` | the machine's DNS servers |
 //! | [`host`] | the machine's own networks, which the cluster's ranges must not overlap |
 //! | [`firewall`] | rules for pods in a firewall that drops by default, as Docker's and ufw's do |
-//! | [`mesh`] | the ways to the pods of other machines |
+//! | [`mesh`] | routes to the pods of other nodes |
 //!
 //! The pods of other machines are out of its reach without somebody who makes the ways there: [`mesh::Mesh`], or the network's own routers. Give it
-//! the cluster's whole pod range ([`NetworkConfig::cluster_cidrs`]), so that packets to them keep the pod's address, and as
+//! the cluster's whole pod CIDR ([`NetworkConfig::cluster_cidrs`]), so that packets to them keep the pod's address, and as
 //! [`NetworkConfig::mtu`] what fits the way ([`mesh::Router::pod_mtu`]).
 //!
 //! Not done: bandwidth limits (ignored), IPv6 (the types carry it, a range of it is refused).

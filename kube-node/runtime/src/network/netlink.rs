@@ -1,4 +1,4 @@
-//! Questions to the kernel over netlink, answered before the call returns.
+//! Synchronous netlink requests.
 
 use std::fs::File;
 use std::io;

@@ -41,7 +41,7 @@ struct Inner {
 #[derive(Debug)]
 struct State {
     leases: Leases,
-    /// Sandboxes that have an address and not yet a cable.
+    /// Sandboxes that have an address and not yet a veth pair.
     adding: BTreeSet<String>,
     ranges: Vec<Ipv4Net>,
     /// What the table in the kernel says; `None` when that is not known.
@@ -122,7 +122,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Gives back the addresses of sandboxes that are gone without having been removed, as after a restart of the machine. A cable lives exactly
+    /// Gives back the addresses of sandboxes that are gone without having been removed, as after a restart of the machine. A veth pair lives exactly
     /// as long as its sandbox's network namespace.
     async fn reclaim(&self, state: &mut State) -> Result<()> {
         let leases = state.leases.iter().map(|(_, lease)| lease.sandbox.clone());

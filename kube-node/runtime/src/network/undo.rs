@@ -1,4 +1,4 @@
-//! What the host was like before, so that it can be so again.
+//! Records changes to the host, so that they can be undone.
 
 use std::fs;
 use std::io::ErrorKind;

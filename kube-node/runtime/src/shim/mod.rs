@@ -8,7 +8,7 @@
 //! ```
 //! // The first line of `main`:
 //! kube_node_runtime::shim::maybe_run();
-//! // Then the program proper: build the asynchronous runtime, start the agent, and so on.
+//! // Then the program proper: build the asynchronous runtime, start the kubelet, and so on.
 //! ```
 //!
 //! The supervisor is single-threaded: one `poll` loop over its socket, the standard streams of its processes and their process

@@ -1,4 +1,4 @@
-//! Limits, namespaces and profiles in CRI's words.
+//! Resource limits, namespaces and security profiles as CRI types.
 
 use cri_client::v1;
 use kube_node_host::cgroup::resources::page_size;

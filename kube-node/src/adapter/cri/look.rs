@@ -1,4 +1,4 @@
-//! Looking at what there is, and what that says about a failure.
+//! Listing sandboxes and containers, and diagnosing failures from their state.
 
 use std::time::Duration;
 

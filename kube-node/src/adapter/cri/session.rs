@@ -1,4 +1,4 @@
-//! Commands and sessions.
+//! Exec and streaming sessions over CRI.
 
 use cri_client::streaming::{self, Exit};
 use cri_client::v1;

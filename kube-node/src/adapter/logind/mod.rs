@@ -1,4 +1,4 @@
-//! The machine's own word that it is about to go, from systemd's logind (feature `logind`).
+//! Shutdown notifications from systemd-logind (feature `logind`).
 
 mod settings;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The audit: what this kubelet has left of pods that do not exist any more is removed, and nothing of anybody else.
+//! Orphan cleanup: removes what this kubelet left behind of deleted pods, and nothing else.
 
 use std::{collections::BTreeMap, sync::Arc};
 

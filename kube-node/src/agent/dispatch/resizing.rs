@@ -1,4 +1,4 @@
-//! Pods that want other resources than they were admitted with.
+//! Admission of in-place pod resizes.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Pods that the API server has and that make no sense.
+//! Pods from the API server that cannot be deserialized.
 
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube_ctrl_informer::Unreadable;

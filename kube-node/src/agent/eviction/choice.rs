@@ -1,4 +1,4 @@
-//! Which pod goes, and what it is told.
+//! Which pod to evict, and the eviction message.
 
 use std::{cmp::Reverse, sync::Arc};
 

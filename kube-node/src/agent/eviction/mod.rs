@@ -1,6 +1,7 @@
-//! Drives pods away from a node that is short of memory, disk or processes, and pods that have more on disk than they may.
+//! Evicts pods from a node under memory, disk or PID pressure, and pods that exceed their ephemeral storage limits.
 //!
-//! `plan` says what the readings mean and `choice` who goes; this only looks, asks and tells.
+//! `plan`
+//! evaluates the thresholds and `choice` picks the pod; this module does the I/O.
 
 mod choice;
 mod plan;

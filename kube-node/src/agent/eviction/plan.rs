@@ -1,4 +1,4 @@
-//! What the readings of a node mean: which conditions it has, and what it has to reclaim.
+//! Derives the node's pressure conditions, and the resource to reclaim, from the eviction signals.
 
 use jiff::{SignedDuration, Timestamp};
 

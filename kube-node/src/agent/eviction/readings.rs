@@ -1,4 +1,4 @@
-//! Where the evictor learns what there is and who uses it.
+//! The source of eviction signals and pod usage.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Which images go. Pure.
+//! Which images to garbage collect. Pure.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Removes images that nobody uses when the disk gets full.
+//! Image garbage collection: removes unused images when the disk gets full.
 
 mod choice;
 #[cfg(test)]

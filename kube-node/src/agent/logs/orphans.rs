@@ -1,4 +1,4 @@
-//! Logs of pods that are gone.
+//! Logs of orphaned pods.
 
 use std::{
     io,

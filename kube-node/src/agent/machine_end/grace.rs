@@ -1,4 +1,4 @@
-//! How long pods have when the machine goes.
+//! Grace periods of graceful node shutdown.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::{Error, Result};
 /// From this priority on pods are critical, and end last.
 const CRITICAL: i32 = 2_000_000_000;
 
-/// How long pods have to end when the machine is about to go, by priority. By default there is no such time, and the machine takes its pods with it.
+/// How long pods have to end when the node is shutting down, by priority. By default there is no such time, and the machine takes its pods with it.
 ///
 /// Those of the lowest priority end first, within their time; then the next. Who is done sooner lets the others begin sooner.
 ///

@@ -1,6 +1,6 @@
-//! Ends the node's pods in order when its machine is about to go.
+//! Graceful node shutdown: terminates the node's pods in priority order.
 //!
-//! `plan` says which pods end when; this only listens, tells and waits.
+//! `plan` decides the order; this module does the I/O.
 
 mod grace;
 mod plan;
@@ -32,7 +32,7 @@ pub use switch::ShutdownSwitch;
 /// Between two attempts to follow the source.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Waits for the end of the machine.
+/// Waits for graceful node shutdown.
 pub(super) struct MachineEnd {
     pub(super) source: Option<Arc<dyn ShutdownSource>>,
     pub(super) config: Arc<Config>,
@@ -41,7 +41,7 @@ pub(super) struct MachineEnd {
     pub(super) table: PodTable,
     pub(super) stages: Stages,
     pub(super) orders: mpsc::Sender<Order>,
-    /// Whether the machine is about to go.
+    /// Whether the node is shutting down.
     pub(super) closing: watch::Sender<bool>,
 }
 

@@ -1,4 +1,4 @@
-//! Which pods end when, once the machine is about to go. Pure.
+//! The order in which pods are terminated at node shutdown. Pure.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! A source that the program around the kubelet works.
+//! A shutdown source that the embedding program triggers.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ const BACKLOG: usize = 8;
 #[derive(Debug, Default)]
 struct State {
     followers: Vec<mpsc::Sender<ShutdownNews>>,
-    /// Whether the machine is about to go.
+    /// Whether the node is shutting down.
     begun: bool,
 }
 
@@ -30,7 +30,7 @@ struct State {
 /// # async fn example(agent: kube_node::Agent) {
 /// let switch = kube_node::ShutdownSwitch::default();
 /// let agent = agent.with_shutdown_source(std::sync::Arc::new(switch.clone()));
-/// // … and when the time has come, as long as the agent runs:
+/// // … and when the time has come, as long as the kubelet runs:
 /// switch.begin().await;
 /// # }
 /// ```
@@ -38,7 +38,7 @@ struct State {
 pub struct ShutdownSwitch(Arc<Mutex<State>>);
 
 impl ShutdownSwitch {
-    /// Tells that the machine is about to go, and returns when it may: once the kubelets that follow have ended their pods.
+    /// Tells that the node is shutting down, and returns when it may: once the kubelets that follow have ended their pods.
     pub async fn begin(&self) {
         let (guard, mut held) = mpsc::channel::<Infallible>(1);
         self.tell(true, || ShutdownNews::Begins(ShutdownHold::new(guard.clone()))).await;

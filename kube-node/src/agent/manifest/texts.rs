@@ -1,4 +1,4 @@
-//! Files of a folder, as people save them.
+//! Reads the files of the static pod directory.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! Answers of the API server, kept for a while.
+//! A cache of TokenReview and SubjectAccessReview results.
 
 use std::collections::HashMap;
 use std::time::Duration;

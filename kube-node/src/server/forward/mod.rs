@@ -1,4 +1,4 @@
-//! Ports of a pod, forwarded to a client.
+//! Port forwarding.
 
 mod channels;
 mod pairs;

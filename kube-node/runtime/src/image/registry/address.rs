@@ -1,4 +1,4 @@
-//! Where requests go, and where they may go from there. Pure.
+//! Validation of registry URLs and redirects. Pure.
 
 use http::Uri;
 

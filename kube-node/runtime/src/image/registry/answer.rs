@@ -1,4 +1,4 @@
-//! What a server answers.
+//! Registry responses.
 
 use std::time::Duration;
 

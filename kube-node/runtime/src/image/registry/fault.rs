@@ -1,4 +1,4 @@
-//! What can go wrong with a registry, and how it is told.
+//! Registry errors and their messages.
 
 use std::time::Duration;
 

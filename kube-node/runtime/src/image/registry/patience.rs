@@ -1,4 +1,4 @@
-//! How long registries are waited for, and how often.
+//! Timeouts and retries of registry requests.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Where an image is.
+//! Image references.
 
 use kube_node_seam::image_name::repository;
 use kube_node_seam::{Error, Result};

@@ -1,4 +1,4 @@
-//! Which pod ranges of other nodes are believed.
+//! Validation of other nodes' pod CIDRs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

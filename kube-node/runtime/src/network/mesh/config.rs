@@ -1,4 +1,4 @@
-//! The settings of the ways between machines.
+//! Configuration of routing between nodes.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ pub enum Mode {
     /// Directly where the machines share a link, else through a tunnel.
     #[default]
     Auto,
-    /// Directly; machines beyond a router are left to that router, which has to know the pod ranges.
+    /// Directly; machines beyond a router are left to that router, which has to know the pod CIDRs.
     Direct,
     /// Through a tunnel, whatever is between: for networks that pass on no packets of addresses that they do not know.
     Vxlan,
@@ -58,7 +58,7 @@ pub struct MeshConfig {
     pub node_name: String,
     /// How other machines are reached. Default: [`Mode::Auto`].
     pub mode: Mode,
-    /// Where pods may be, normally the whole cluster's pod range: what a node says of itself outside of it is not believed. Default: none,
+    /// Where pods may be, normally the cluster CIDR: what a node says of itself outside of it is not believed. Default: none,
     /// which means anywhere.
     pub cluster_cidrs: Vec<IpNet>,
     /// Whether what this machine's pods send out of the cluster gets the machine's address here. Default: false, as

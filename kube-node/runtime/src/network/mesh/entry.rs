@@ -1,4 +1,4 @@
-//! What the kernel has to know, as values, and how to get from what it knows to that.
+//! Routes, neighbor and FDB entries as values, and the diff between actual and desired entries.
 
 use std::collections::BTreeSet;
 use std::fmt;

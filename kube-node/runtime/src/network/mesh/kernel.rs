@@ -1,4 +1,4 @@
-//! What the kernel is asked and told.
+//! Netlink requests for routes and the VXLAN interface.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,4 +1,4 @@
-//! What of a Node matters to the ways between machines.
+//! The fields of a Node that routing between nodes needs.
 
 use std::net::Ipv4Addr;
 
@@ -28,7 +28,7 @@ impl Machine {
         Self { address, ranges, created: None }
     }
 
-    /// The machine behind a Node: its first internal address of IPv4, and the pod ranges of IPv4 that it has been given. `None` as long as it has
+    /// The machine behind a Node: its first internal address of IPv4, and the pod CIDRs of IPv4 that it has been given. `None` as long as it has
     /// not both, and for a node that only simulates its pods.
     #[must_use]
     pub fn of(node: &Node) -> Option<Self> {

@@ -1,4 +1,4 @@
-//! The kernel's words for entries and for the tunnel.
+//! Netlink messages for entries and the VXLAN interface.
 
 use std::net::{IpAddr, Ipv4Addr};
 

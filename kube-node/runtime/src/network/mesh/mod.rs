@@ -1,4 +1,4 @@
-//! The ways between the pod networks of a cluster's machines.
+//! Routing between the pod networks of a cluster's nodes.
 //!
 //! [`Mesh`] follows the cluster's Nodes and keeps, on its own machine, the routes to the pods of all others. [`Router`] does one step of
 //! that from a list of [`Machine`]s and needs no cluster. Pods keep their own addresses on the way, so that network policies and logs on the other
@@ -17,13 +17,13 @@
 //! - A machine whose address is on one of this machine's links is reached directly, by a route through that address. Any other is reached
 //!   through a VXLAN tunnel: one interface, with a route, a fixed neighbour and a forwarding entry for each machine. So is one on a link
 //!   without neighbours, as WireGuard's, which drops what is for pods. [`Mode`] narrows that.
-//! - Nothing is negotiated: a tunnel's end has the first address of its machine's pod range, and a hardware address made of that. So
+//! - Nothing is negotiated: a tunnel's end has the first address of its machine's pod CIDR, and a hardware address made of that. So
 //!   machines only have to agree on [`MeshConfig::vni`] and [`MeshConfig::port`], and that UDP port has to be open between them.
 //! - Routes are known by their number of a protocol (107, as `ip route` shows it), the rest by the tunnel's interface. A start
 //!   changes nothing that is right, and what belongs to a machine that left is removed. Nobody else's route is changed: where one leads
 //!   to a machine's pods already, it stays, and is named in the log.
 //! - What somebody removes, or the kernel with a link that went down, comes back within [`MeshConfig::audit`].
-//! - A node says itself what its addresses are, and may register with a pod range of its choice. A range is believed only if it is within
+//! - A node says itself what its addresses are, and may register with a pod CIDR of its choice. A range is believed only if it is within
 //!   [`MeshConfig::cluster_cidrs`], holds no machine's address, and overlaps none of an older node. A node whose own address is within
 //!   `cluster_cidrs` is not believed at all: Kubernetes wants machines and pods apart.
 //! - While there is a tunnel, pods cannot send to its UDP port, neither on machines nor elsewhere outside of the cluster: they could reach

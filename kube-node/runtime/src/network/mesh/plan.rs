@@ -1,4 +1,4 @@
-//! What there ought to be on this machine.
+//! The desired routes of this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

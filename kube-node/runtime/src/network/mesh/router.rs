@@ -1,4 +1,4 @@
-//! One step towards the ways that ought to be.
+//! One reconciliation of the routes between nodes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -30,7 +30,7 @@ pub struct Applied {
     pub refused: Vec<String>,
 }
 
-/// Makes the ways to the pods of other machines.
+/// Makes routes to the pods of other nodes.
 #[derive(Clone, Debug)]
 pub struct Router {
     config: Arc<MeshConfig>,

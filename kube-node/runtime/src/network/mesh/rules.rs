@@ -1,4 +1,4 @@
-//! What the packet filter has to do for the ways between machines.
+//! The nftables rules for traffic between nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

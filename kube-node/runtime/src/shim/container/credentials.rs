@@ -1,4 +1,4 @@
-//! Who a container's process is and what it may do.
+//! The user, groups and capabilities of a container's process.
 
 use kube_node_host::oci::{Capabilities, Process, User};
 use rustix::process::{Gid, Uid};

@@ -1,4 +1,4 @@
-//! A further process in a running container: the steps in their order.
+//! Exec in a running container.
 
 use std::os::fd::BorrowedFd;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Paths that a container must not read or not write.
+//! Masked and read-only paths.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
