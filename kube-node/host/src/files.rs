@@ -1,4 +1,4 @@
-//! State on disk that neither a power cut nor a full disk leaves by halves. All of this blocks.
+//! Atomic, durable state files that survive a power loss or a full disk. All functions block.
 
 use std::{
     ffi::OsString,
@@ -45,7 +45,7 @@ pub(crate) fn put_aside(path: &Path, why: &dyn std::fmt::Display) -> io::Result<
         aside = beside(path, &format!(".damaged-{number}"));
     }
     fs::rename(path, &aside)?;
-    tracing::warn!(path = %path.display(), kept_as = %aside.display(), %why, "a damaged file was put aside");
+    tracing::warn!(path = %path.display(), kept_as = %aside.display(), %why, "moved a corrupt file aside");
     sync_parent(path)
 }
 

@@ -63,7 +63,7 @@ pub struct Agent {
     attached: Attached,
     /// Static pods of the program around this kubelet.
     given: Vec<Arc<Pod>>,
-    /// Who tells when the machine is about to go.
+    /// The source of shutdown notifications.
     machine: Option<Arc<dyn ShutdownSource>>,
     claims: Arc<Claims>,
     metrics: Metrics,
@@ -124,7 +124,7 @@ impl Agent {
         Ok(self)
     }
 
-    /// Hears from `source` when the machine is about to go. The node takes no more pods then and is not ready, and its pods end in order, within
+    /// Hears from `source` when the node is shutting down. The node takes no more pods then and is not ready, and its pods end in order, within
     /// [`Config::shutdown_grace`]; without that nobody is asked.
     #[must_use]
     pub fn with_shutdown_source(self, source: Arc<dyn ShutdownSource>) -> Self {
@@ -282,7 +282,7 @@ impl Agent {
         loop {
             match self.runtime.info().await {
                 Ok(info) => return info.name,
-                Err(error) => tracing::debug!(%error, "waiting for the runtime"),
+                Err(error) => tracing::debug!(%error, "waiting for the container runtime"),
             }
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
@@ -383,7 +383,7 @@ impl Agent {
                 Ok(()) = stages.changed() => dispatcher.make_room(),
                 _ = audits.tick(), if listed => {
                     if let Err(error) = dispatcher.audit().await {
-                        tracing::warn!(%error, "cannot audit the runtime");
+                        tracing::warn!(%error, "orphaned pod cleanup failed");
                     }
                 }
             }

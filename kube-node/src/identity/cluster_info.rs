@@ -1,4 +1,4 @@
-//! How a newcomer knows the cluster: by what it publishes, signed with the newcomer's own token, and by the hash of its CA's key.
+//! Token discovery: verifies the cluster-info ConfigMap by its bootstrap token signature and the hash of the CA's key.
 
 use std::collections::BTreeMap;
 
@@ -14,26 +14,26 @@ use super::{BootstrapToken, KeyHash};
 const KUBECONFIG: &str = "kubeconfig";
 const SIGNATURE: &str = "jws-kubeconfig-";
 
-/// Why a newcomer does not believe that this is the cluster.
+/// Why token discovery failed to verify the cluster.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiscoveryError {
     /// The cluster does not know the token, or no longer.
-    #[error("the cluster knows no token {id:?}: it has expired, or was deleted, or is another cluster's")]
+    #[error("bootstrap token {id:?} not found: it has expired, was deleted, or belongs to another cluster")]
     #[non_exhaustive]
     UnknownToken {
         /// The token's id.
         id: String,
     },
     /// Somebody else has signed, or the secret is mistyped.
-    #[error("the token {id:?} has another secret in this cluster")]
+    #[error("bootstrap token {id:?} has a different secret in this cluster")]
     #[non_exhaustive]
     WrongSecret {
         /// The token's id.
         id: String,
     },
     /// The CA is not the one that was named.
-    #[error("the cluster's authority has the hash {found}, not {expected}")]
+    #[error("the cluster's CA has the hash {found}, not {expected}")]
     #[non_exhaustive]
     WrongAuthority {
         /// The hash that was given.
@@ -41,12 +41,12 @@ pub enum DiscoveryError {
         /// The hash of the CA's key.
         found: KeyHash,
     },
-    /// What it publishes is not what newcomers need.
-    #[error("what the cluster publishes has no {0}")]
+    /// The cluster-info ConfigMap lacks something that a joining node needs.
+    #[error("the cluster-info ConfigMap has no {0}")]
     Incomplete(&'static str),
 }
 
-/// What a cluster says of itself to newcomers.
+/// The content of the cluster-info ConfigMap, for joining nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterInfo {
@@ -78,7 +78,7 @@ impl ClusterInfo {
     pub fn read(data: &BTreeMap<String, String>) -> Result<Self, DiscoveryError> {
         let missing = DiscoveryError::Incomplete;
         let text = data.get(KUBECONFIG).ok_or(missing("kubeconfig"))?;
-        let kubeconfig = Kubeconfig::from_yaml(text).map_err(|_| missing("kubeconfig that can be read"))?;
+        let kubeconfig = Kubeconfig::from_yaml(text).map_err(|_| missing("valid kubeconfig"))?;
         let cluster = kubeconfig.clusters.into_iter().find_map(|cluster| cluster.cluster);
         let cluster = cluster.ok_or(missing("cluster"))?;
         let ca = cluster.certificate_authority_data.and_then(|data| STANDARD.decode(data).ok());

@@ -6,7 +6,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::{Error, Result};
 
-/// The hash of a CA's public key, written `sha256:HEX`: by it a newcomer knows the right cluster.
+/// The hash of a CA's public key, written `sha256:HEX`: a joining node verifies the cluster with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyHash([u8; 32]);
 
@@ -18,7 +18,7 @@ impl KeyHash {
     pub fn of_certificate(pem: &str) -> Result<Self> {
         let parsed = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok();
         let hash = parsed.and_then(|(_, pem)| Self::of_der(&pem.contents));
-        hash.ok_or_else(|| Error::Invalid("not a certificate in PEM".to_owned()))
+        hash.ok_or_else(|| Error::Invalid("not a PEM certificate".to_owned()))
     }
 
     pub(super) fn of_der(der: &[u8]) -> Option<Self> {

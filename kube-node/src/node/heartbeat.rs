@@ -46,7 +46,7 @@ pub(crate) struct Heartbeat {
     /// Whether the node is short of memory, disk or processes.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
     pub(crate) devices: Arc<Devices>,
-    /// Whether the machine is about to go.
+    /// Whether the node is shutting down.
     pub(crate) closing: watch::Receiver<bool>,
     pub(crate) attached: Attached,
     /// Becomes true once the node is registered and Ready.
@@ -103,7 +103,7 @@ impl Heartbeat {
                     // Said once: a node may wait for an API server that it runs itself.
                     if trouble != error.to_string() {
                         trouble = error.to_string();
-                        tracing::warn!(node = name, %error, "cannot report the node's status");
+                        tracing::warn!(node = name, %error, "failed to update the node status");
                     }
                     told = None;
                 }
@@ -193,14 +193,14 @@ impl Heartbeat {
         }
         let root = self.config.root_dir.clone();
         let found = blocking(move || in_use(&root)).await;
-        found.inspect_err(|error| tracing::warn!(%error, "cannot see which volumes are in use")).ok()
+        found.inspect_err(|error| tracing::warn!(%error, "failed to list the volumes in use")).ok()
     }
 
     async fn keep_lease(&self) {
         let mut owner = None;
         loop {
             if let Err(error) = self.renew(&mut owner).await {
-                tracing::debug!(node = self.config.node_name, %error, "cannot renew the lease");
+                tracing::debug!(node = self.config.node_name, %error, "failed to renew the node lease");
                 tokio::time::sleep(self.config.lease_renew / 10).await;
                 continue;
             }
@@ -243,7 +243,7 @@ impl Heartbeat {
         Ok(())
     }
 
-    /// Follows what others say of the node: its pod ranges, and what it has that only they know of.
+    /// Follows what others say of the node: its pod CIDRs, and what it has that only they know of.
     async fn follow(&self) {
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name));
         let mut events =
@@ -265,13 +265,13 @@ impl Heartbeat {
             {
                 let (name, params) = (&self.config.node_name, PatchParams::default());
                 if let Err(error) = self.nodes().patch_status(name, &params, &Patch::Merge(&patch)).await {
-                    tracing::warn!(%error, "cannot report extended resources");
+                    tracing::warn!(%error, "failed to report extended resources");
                 }
             }
         }
     }
 
-    /// Tells the runtime the node's pod ranges, unless it knows.
+    /// Tells the runtime the node's pod CIDRs, unless it knows.
     async fn pass_on_cidrs(&self, spec: NodeSpec, told: &mut Vec<IpNet>) {
         let texts = spec.pod_cidrs.unwrap_or_else(|| spec.pod_cidr.into_iter().collect());
         let cidrs: Vec<IpNet> = texts.iter().filter_map(|text| text.parse().ok()).collect();

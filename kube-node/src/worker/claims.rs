@@ -1,4 +1,4 @@
-//! What a pod claims of the node's devices: made ready before it begins, and taken back after it has ended.
+//! Prepares a pod's ResourceClaims before it starts, and unprepares them after it terminates.
 
 use std::time::Duration;
 
@@ -55,7 +55,5 @@ pub(super) async fn grant(
         return Ok(());
     }
     let names = config.cdi_devices.join(", ");
-    Err(Error::Invalid(format!(
-        "CDI devices {names}: the container runtime does not give them to containers"
-    )))
+    Err(Error::Invalid(format!("CDI devices {names}: not supported by the container runtime")))
 }

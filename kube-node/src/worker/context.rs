@@ -75,7 +75,7 @@ pub(crate) struct Context {
     /// Whether the node is short of memory, disk or processes.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
     pub(crate) devices: Arc<Devices>,
-    /// Whether the machine is about to go.
+    /// Whether the node is shutting down.
     pub(crate) closing: watch::Receiver<bool>,
     pub(crate) stages: Stages,
     pub(crate) metrics: crate::metrics::Metrics,
@@ -137,7 +137,7 @@ impl Context {
         match Api::<Node>::all(self.client.clone()).get_metadata(&self.config.node_name).await {
             Ok(node) => node.metadata.labels.unwrap_or_default(),
             Err(error) => {
-                tracing::warn!(%error, "cannot read the node's labels");
+                tracing::warn!(%error, "failed to get the node's labels");
                 crate::node::labels(&self.config)
             }
         }

@@ -41,7 +41,7 @@ struct Inner {
 #[derive(Debug)]
 struct State {
     leases: Leases,
-    /// Sandboxes that have an address and not yet a cable.
+    /// Sandboxes that have an address and not yet a veth pair.
     adding: BTreeSet<String>,
     ranges: Vec<Ipv4Net>,
     /// What the table in the kernel says; `None` when that is not known.
@@ -122,7 +122,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Gives back the addresses of sandboxes that are gone without having been removed, as after a restart of the machine. A cable lives exactly
+    /// Gives back the addresses of sandboxes that are gone without having been removed, as after a restart of the machine. A veth pair lives exactly
     /// as long as its sandbox's network namespace.
     async fn reclaim(&self, state: &mut State) -> Result<()> {
         let leases = state.leases.iter().map(|(_, lease)| lease.sandbox.clone());
@@ -144,7 +144,7 @@ impl Inner {
         let mut state = self.state.lock().await;
         let range = *state.ranges.first().ok_or(Error::Unavailable {
             what: "pod network",
-            reason: "the node has no pod range yet".into(),
+            reason: "the node has no pod CIDR yet".into(),
         })?;
         if state.leases.of(&pod.sandbox.0).is_none() && state.leases.free(range).is_none() {
             self.reclaim(&mut state).await?;
@@ -168,7 +168,7 @@ impl NetworkPlugin for RoutedNetwork {
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()> {
         let ranges = ipv4(pod_cidrs);
         if let Some(small) = ranges.iter().find(|range| range.prefix_len() > 30) {
-            return Err(Error::Invalid(format!("pod range {small} has no room for a pod")));
+            return Err(Error::Invalid(format!("pod CIDR {small} has no room for a pod")));
         }
         if ranges.is_empty() && !pod_cidrs.is_empty() {
             return Err(Error::Unsupported("a pod network without IPv4"));
@@ -238,7 +238,7 @@ impl NetworkPlugin for RoutedNetwork {
             return Ok(NetworkReady {
                 ready: false,
                 reason: "NoPodCIDR".to_owned(),
-                message: "the node has no pod address range yet".to_owned(),
+                message: "the node has no pod CIDR yet".to_owned(),
             });
         }
         Ok(NetworkReady { ready: true, ..NetworkReady::default() })

@@ -1,4 +1,4 @@
-//! Removes images that nobody uses when the disk gets full.
+//! Image garbage collection: removes unused images when the disk gets full.
 
 mod choice;
 #[cfg(test)]
@@ -78,7 +78,7 @@ impl Collector {
                 if self.config.image_gc_high_percent < 100
                     && let Err(error) = self.remove_unused(u64::MAX).await
                 {
-                    tracing::warn!(%error, "cannot remove unused images");
+                    tracing::warn!(%error, "failed to remove unused images");
                 }
                 let _gone = done.send(());
             }
