@@ -7,6 +7,7 @@ mod lists;
 mod objects;
 mod programs;
 mod starts;
+pub(crate) mod test_clusters;
 mod watches;
 
 use std::path::{Path, PathBuf};

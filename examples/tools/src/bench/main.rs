@@ -54,6 +54,8 @@ enum What {
     Ingress,
     /// The whole cluster: starts, memory and 100 pods; needs root.
     Cluster,
+    /// `TestCluster`: its start, with a peer beside a stock kube-apiserver's, and the memory of 100 in one process.
+    TestCluster,
 }
 
 fn main() -> ExitCode {
@@ -72,6 +74,7 @@ fn main() -> ExitCode {
             What::Netproxy(options) => netproxy::run(flags.peer_bin.as_deref(), &options).await?,
             What::Ingress => ingress::run(flags.peer_bin.as_deref()).await?,
             What::Cluster => cluster::run().await?,
+            What::TestCluster => api::test_clusters::run(flags.peer_bin.as_deref()).await?,
         };
         print(&figures)
     })

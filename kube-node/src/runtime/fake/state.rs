@@ -64,7 +64,6 @@ impl State {
             ips,
             labels: config.labels.clone(),
             annotations: config.annotations.clone(),
-            ..SandboxStatus::default()
         };
         self.sandboxes.insert(id.clone(), Box::new(status));
         Ok(id)

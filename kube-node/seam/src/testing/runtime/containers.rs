@@ -111,7 +111,7 @@ pub(super) async fn print_into_their_log(harness: &RuntimeHarness) {
     assert!(stamp.parse::<jiff::Timestamp>().is_ok(), "an entry begins with its time: {text}");
     std::fs::rename(&path, path.with_extension("old")).unwrap();
     runtime.reopen_log(&id).await.unwrap();
-    until("the log is opened again", async || path.exists()).await;
+    until("the log is opened again", || async { path.exists() }).await;
     let missing = runtime.reopen_log(&ContainerId("none".into())).await;
     assert!(matches!(missing, Err(Error::NotFound { .. })), "the log of none: {missing:?}");
     let silent = ContainerConfig { log_path: "".into(), ..pod.config("silent", &harness.polite).await };

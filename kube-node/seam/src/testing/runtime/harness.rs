@@ -154,7 +154,7 @@ impl SuitePod<'_> {
     pub(super) async fn run_up(&self, name: &str, workload: &Workload) -> ContainerId {
         let id = self.run(name, workload).await;
         let log = self.container(&id).await.log_path;
-        let is_up = async || std::fs::read_to_string(&log).unwrap_or_default().contains(" stdout F up\n");
+        let is_up = || async { std::fs::read_to_string(&log).unwrap_or_default().contains(" stdout F up\n") };
         until(&format!("{name} prints up into {}", log.display()), is_up).await;
         id
     }
@@ -172,7 +172,8 @@ impl SuitePod<'_> {
 
     /// Waits for a container's end.
     pub(super) async fn ended(&self, id: &ContainerId) -> ContainerStatus {
-        until("the container ends", async || self.container(id).await.state == ContainerState::Exited).await;
+        until("the container ends", || async { self.container(id).await.state == ContainerState::Exited })
+            .await;
         self.container(id).await
     }
 
@@ -184,7 +185,7 @@ impl SuitePod<'_> {
 }
 
 /// Waits for a condition.
-pub(super) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
+pub(super) async fn until<F: Future<Output = bool>>(what: &str, holds: impl Fn() -> F) {
     let wait = async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(10)).await;
