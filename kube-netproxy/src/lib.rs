@@ -45,7 +45,9 @@ mod feed;
 mod health;
 mod intake;
 mod metrics;
+#[cfg(target_os = "linux")]
 mod netlink;
+#[cfg(target_os = "linux")]
 mod nftables;
 pub mod policy;
 mod ruleset;
@@ -61,6 +63,7 @@ pub use driver::{Proxy, Status};
 pub use error::{Error, Result};
 pub use health::HealthPorts;
 pub use metrics::Metrics;
+#[cfg(target_os = "linux")]
 pub use nftables::Nftables;
 pub use ruleset::{
     Backend, Change, Changes, Destination, Family, Frontend, FrontendKey, Guarded, Masquerade, Protocol,

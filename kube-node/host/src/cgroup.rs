@@ -3,8 +3,10 @@
 //!
 //! A group is named by its path below each hierarchy's root, as in `/kubepods/burstable/pod<uid>`.
 
+#[cfg(target_os = "linux")]
 mod bpf;
 mod counters;
+#[cfg(target_os = "linux")]
 mod device_program;
 mod limits;
 pub mod resources;

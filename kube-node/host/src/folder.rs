@@ -20,17 +20,13 @@ use std::{
 
 use rustix::{
     fs::{
-        AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, ResolveFlags, Stat, Uid, chmodat, chownat, fstat,
-        mkdirat, openat, openat2, readlinkat, renameat, symlinkat,
+        AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, Stat, Uid, chmodat, fstat, mkdirat, openat,
+        readlinkat, renameat, symlinkat,
     },
     io::Errno,
 };
 
-/// Where nothing leads out.
-const INSIDE: ResolveFlags = ResolveFlags::BENEATH
-    .union(ResolveFlags::NO_SYMLINKS)
-    .union(ResolveFlags::NO_MAGICLINKS)
-    .union(ResolveFlags::NO_XDEV);
+use crate::sys::{self, Cross, O_PATH};
 
 /// A link that is not yet where it belongs.
 const NEW_LINK: &str = "..data_tmp";
@@ -73,7 +69,13 @@ impl Folder {
 
     fn at(&self, path: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-        openat2(&self.0, path, flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, mode, INSIDE)
+        sys::open_beneath(
+            self.as_fd(),
+            path,
+            flags | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+            mode,
+            Cross::Nothing,
+        )
     }
 
     /// A folder in this one. Anything else by that name is an error, also a mount.
@@ -83,12 +85,12 @@ impl Folder {
 
     /// Whatever is by that name, a link itself among them, to look at and not to read: opening it does nothing to a pipe or a device.
     pub fn find(&self, path: &Path) -> io::Result<OwnedFd> {
-        Ok(self.at(path, OFlags::PATH, Mode::empty())?)
+        Ok(self.at(path, O_PATH, Mode::empty())?)
     }
 
     /// Whether something is by that name.
     pub fn presence(&self, name: &OsStr) -> io::Result<Presence> {
-        match self.at(Path::new(name), OFlags::PATH, Mode::empty()) {
+        match self.at(Path::new(name), O_PATH, Mode::empty()) {
             Ok(_) => Ok(Presence::Here),
             Err(Errno::XDEV) => Ok(Presence::Mounted),
             Err(Errno::NOENT) => Ok(Presence::Absent),
@@ -153,7 +155,7 @@ impl Access {
     pub fn give(self, to: impl AsFd) -> io::Result<()> {
         // The owner first: a change of that takes the set-user-id and set-group-id bits away.
         self.own(&to)?;
-        Ok(chmodat(CWD, itself(&to), Mode::from_raw_mode(self.mode), AtFlags::empty())?)
+        Ok(chmodat(CWD, itself(&to), Mode::from_raw_mode(self.mode as _), AtFlags::empty())?)
     }
 
     /// Gives something that is open to its owner, and leaves its mode.
@@ -162,7 +164,7 @@ impl Access {
         if owner.is_none() && group.is_none() {
             return Ok(());
         }
-        match chownat(&to, "", owner, group, AtFlags::EMPTY_PATH) {
+        match sys::chown(to.as_fd(), owner, group) {
             // Without root nothing runs for which it would matter.
             Err(Errno::PERM) if !rustix::process::geteuid().is_root() => Ok(()),
             given => Ok(given?),

@@ -18,6 +18,8 @@ pub mod private;
 #[doc(hidden)]
 pub mod resolv;
 #[doc(hidden)]
+pub mod sys;
+#[doc(hidden)]
 pub mod usage;
 
 #[cfg(doctest)]

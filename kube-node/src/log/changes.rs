@@ -1,7 +1,7 @@
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use kube_node_host::sys::{Events, inotify};
 use tokio::io::unix::AsyncFd;
 
 use crate::{Error, Result};
@@ -13,18 +13,13 @@ pub(crate) struct Changes {
 
 impl Changes {
     pub(super) fn of(path: &Path) -> Result<Self> {
-        let kinds = WatchFlags::MODIFY | WatchFlags::CREATE | WatchFlags::MOVED_TO;
-        Self::in_folder(path.parent().unwrap_or(path), kinds)
+        Self::in_folder(path.parent().unwrap_or(path), Events::Writes)
     }
 
     /// Says when something of these kinds has happened in a folder.
     #[expect(deprecated, reason = "an owned descriptor upholds what the unsafe successor asks for")]
-    pub(crate) fn in_folder(folder: &Path, kinds: WatchFlags) -> Result<Self> {
-        let watch = || {
-            let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
-            inotify::add_watch(&events, folder, kinds)?;
-            AsyncFd::new(events)
-        };
+    pub(crate) fn in_folder(folder: &Path, kinds: Events) -> Result<Self> {
+        let watch = || AsyncFd::new(inotify(folder, kinds)?);
         let events = watch().map_err(Error::io(format!("watch {}", folder.display())))?;
         Ok(Self { events })
     }

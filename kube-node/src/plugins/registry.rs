@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use rustix::fs::inotify::WatchFlags;
+use kube_node_host::sys::Events;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
@@ -23,8 +23,7 @@ const FOLDER: &str = "plugins_registry";
 const LOOK: Duration = Duration::from_secs(10);
 
 /// After which changes of the folder it is looked at.
-const CHANGES: WatchFlags =
-    WatchFlags::CREATE.union(WatchFlags::MOVED_FROM).union(WatchFlags::MOVED_TO).union(WatchFlags::DELETE);
+const CHANGES: Events = Events::Names;
 
 /// A socket that is there, and who speaks with its plugin.
 struct Attended {

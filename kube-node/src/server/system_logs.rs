@@ -46,7 +46,8 @@ pub(super) async fn answer(root: &Path, path: &str) -> Result<Response<Body>> {
 /// Pods that mount the folder can plant links in it, so what counts is where the opened file really is.
 fn find(root: &Path, path: &str) -> io::Result<Found> {
     let named = root.join(path.trim_start_matches('/'));
-    let handle = File::from(rustix::fs::open(&named, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
+    let handle =
+        File::from(rustix::fs::open(&named, kube_node_host::sys::O_PATH | OFlags::CLOEXEC, Mode::empty())?);
     let opened = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
     let (is_inside, kind) = (opened.read_link()?.starts_with(root.canonicalize()?), handle.metadata()?);
     match is_inside {

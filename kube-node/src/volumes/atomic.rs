@@ -13,6 +13,7 @@ use std::{
 
 use jiff::Timestamp;
 use kube_node_host::folder::{Access, Folder};
+use kube_node_host::sys;
 use rustix::fs::fstat;
 
 use crate::{Error, Result};
@@ -101,7 +102,7 @@ impl Wanted<'_> {
     }
 
     fn is_file(&self, folder: &Folder, path: &Path, file: &File) -> bool {
-        let mode = folder.find(path).and_then(|found| Ok(fstat(&found)?.st_mode & 0o7777));
+        let mode = folder.find(path).and_then(|found| Ok(sys::mode(fstat(&found)?.st_mode) & 0o7777));
         mode.is_ok_and(|mode| mode == self.file_access(file).mode)
             && folder.read(path, file.data.len()).is_ok_and(|data| data.as_ref() == Some(&file.data))
     }

@@ -4,7 +4,7 @@ use std::{ffi::CString, io, path::Path};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube_node_host::folder::{Folder, Presence};
-use rustix::mount::{MountFlags, mount as mount_new};
+use kube_node_host::sys;
 
 use crate::{Error, Result, pod::spec};
 
@@ -68,10 +68,9 @@ impl Medium {
             if is_there || !rustix::process::geteuid().is_root() {
                 return Ok(());
             }
-            let flags = MountFlags::NOSUID | MountFlags::NODEV;
             let options = self.options(group);
             let mount = |options: &str| {
-                Ok::<_, io::Error>(mount_new(kind, path, kind, flags, CString::new(options)?.as_c_str())?)
+                Ok::<_, io::Error>(sys::mount(kind, path, CString::new(options)?.as_c_str())?)
             };
             match self {
                 // What is secret stays out of the swap, where the kernel (6.4) can promise that.

@@ -4,6 +4,7 @@ use std::{ffi::OsStr, io, os::fd::AsFd, path::Path};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube_node_host::folder::{Access, Folder, Names, is};
+use kube_node_host::sys::mode;
 use rustix::{
     fs::{FileType, fstat},
     io::Errno,
@@ -82,10 +83,11 @@ impl Group {
     /// Gives one thing to the group. A link has no mode of its own, and what it points to is not meant.
     fn take(self, what: impl AsFd, more: u32) {
         let taken = fstat(&what).map_err(io::Error::from).and_then(|stat| {
-            let access = Access { mode: stat.st_mode & 0o7777 | more, owner: None, group: Some(self.id) };
+            let access =
+                Access { mode: mode(stat.st_mode) & 0o7777 | more, owner: None, group: Some(self.id) };
             match is(&stat, FileType::Symlink) {
                 true => access.own(&what),
-                false if stat.st_gid == self.id && stat.st_mode & more == more => Ok(()),
+                false if stat.st_gid == self.id && mode(stat.st_mode) & more == more => Ok(()),
                 false => access.give(&what),
             }
         });
@@ -96,7 +98,7 @@ impl Group {
 
     fn has(self, top: &Folder) -> io::Result<bool> {
         let stat = fstat(top)?;
-        Ok(stat.st_gid == self.id && stat.st_mode & FOLDERS == FOLDERS)
+        Ok(stat.st_gid == self.id && mode(stat.st_mode) & FOLDERS == FOLDERS)
     }
 }
 

@@ -11,13 +11,10 @@ use std::{
 };
 
 use kube_node_host::folder::{Access, Folder, is, itself};
+use kube_node_host::sys::{self, Cross, O_PATH, Propagation};
 use rustix::{
-    fs::{CWD, FileType, Mode, OFlags, ResolveFlags, fstat, mkdirat, openat, openat2},
+    fs::{FileType, Mode, OFlags, fstat, mkdirat, openat},
     io::Errno,
-    mount::{
-        MountPropagationFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags, mount_change, move_mount,
-        open_tree, unmount,
-    },
 };
 
 use super::dirs;
@@ -28,8 +25,8 @@ const LOOKS: usize = 1000;
 
 /// What `sub` is below a volume; `None` when there is nothing.
 pub(super) fn find(volume: &Folder, sub: &Path) -> io::Result<Option<OwnedFd>> {
-    let inside = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    let look = || openat2(volume, sub, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), inside);
+    let flags = O_PATH | OFlags::CLOEXEC;
+    let look = || sys::open_beneath(volume.as_fd(), sub, flags, Mode::empty(), Cross::LinksAndMounts);
     let mut looks = std::iter::repeat_with(look).take(LOOKS);
     match looks.find(|found| !matches!(found, Err(Errno::AGAIN))) {
         Some(Err(Errno::NOENT)) => Ok(None),
@@ -41,7 +38,8 @@ pub(super) fn find(volume: &Folder, sub: &Path) -> io::Result<Option<OwnedFd>> {
 /// Makes the folders that `sub` lacks below a volume, with the volume's own mode and owner.
 pub(super) fn make(volume: &Folder, sub: &Path) -> io::Result<OwnedFd> {
     let like = fstat(volume)?;
-    let access = Access { mode: like.st_mode & 0o7777, owner: Some(like.st_uid), group: Some(like.st_gid) };
+    let access =
+        Access { mode: sys::mode(like.st_mode) & 0o7777, owner: Some(like.st_uid), group: Some(like.st_gid) };
     let (mut here, mut path) = (volume.as_fd().try_clone_to_owned()?, PathBuf::new());
     for name in sub.components().filter(|part| matches!(part, Component::Normal(_))) {
         path.push(name);
@@ -73,15 +71,13 @@ pub(super) fn expose(found: &OwnedFd, place: &Path, propagation: MountPropagatio
         return std::fs::read_link(itself(found));
     }
     make_place(place, is(&fstat(found)?, FileType::Directory))?;
-    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-    let tree = open_tree(found, "", flags | OpenTreeFlags::AT_EMPTY_PATH)?;
-    move_mount(&tree, "", CWD, place, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
+    sys::bind(found.as_fd(), place)?;
     let change = match propagation {
-        MountPropagation::Private => MountPropagationFlags::PRIVATE,
-        MountPropagation::HostToContainer => MountPropagationFlags::DOWNSTREAM,
+        MountPropagation::Private => Propagation::Private,
+        MountPropagation::HostToContainer => Propagation::Downstream,
         MountPropagation::Bidirectional => return Ok(place.to_owned()),
     };
-    mount_change(place, change)?;
+    sys::propagate(place, change)?;
     Ok(place.to_owned())
 }
 
@@ -91,10 +87,7 @@ fn make_place(place: &Path, is_folder: bool) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     };
-    match unmount(place, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
-        Ok(()) | Err(Errno::INVAL | Errno::NOENT) => {}
-        Err(error) => return Err(error.into()),
-    }
+    sys::detach(place)?;
     match place.is_dir() {
         true => absent(std::fs::remove_dir(place))?,
         false => absent(std::fs::remove_file(place))?,

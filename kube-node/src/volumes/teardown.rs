@@ -7,10 +7,7 @@ use std::{
 };
 
 use kube_node_host::folder::Folder;
-use rustix::{
-    io::Errno,
-    mount::{MountPropagationFlags, UnmountFlags, mount_change, unmount},
-};
+use kube_node_host::sys::{self, Propagation};
 
 use super::PodDirs;
 use super::manager::io;
@@ -37,15 +34,11 @@ pub(super) fn remove_pod_dir(dirs: &PodDirs) -> Result<()> {
 pub(super) fn unmount_below(dir: &Path) -> Result<()> {
     let mounts = mounts(dir)?;
     for path in &mounts {
-        let alone = mount_change(path, MountPropagationFlags::PRIVATE);
+        let alone = sys::propagate(path, Propagation::Private);
         alone.map_err(|error| io("separate", path)(error.into()))?;
     }
     for path in mounts.iter().rev() {
-        // One that is in use goes when its last user does.
-        match unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
-            Ok(()) | Err(Errno::INVAL | Errno::NOENT) => {}
-            Err(error) => return Err(io("unmount", path)(error.into())),
-        }
+        sys::detach(path).map_err(|error| io("unmount", path)(error.into()))?;
     }
     Ok(())
 }

@@ -2,12 +2,10 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::AsFd;
 use std::path::Path;
 
-use super::bpf;
 use super::weights::weight;
-use super::{Hierarchies, below, device_program, subfolders};
+use super::{Hierarchies, below, subfolders};
 use crate::oci::{DeviceKind, DeviceRule, Memory, Resources};
 
 /// A value for one file of a group.
@@ -112,9 +110,16 @@ fn write_rules(folder: &Path, rules: &[DeviceRule]) -> io::Result<()> {
 }
 
 /// Version 2 has programs.
+#[cfg(target_os = "linux")]
 fn attach_rules(folder: &Path, rules: &[DeviceRule]) -> io::Result<()> {
-    let program = bpf::load_device_program(&device_program::compile(rules))?;
-    bpf::attach_device_program(fs::File::open(folder)?.as_fd(), program.as_fd())
+    use std::os::fd::AsFd;
+    let program = super::bpf::load_device_program(&super::device_program::compile(rules))?;
+    super::bpf::attach_device_program(fs::File::open(folder)?.as_fd(), program.as_fd())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn attach_rules(_: &Path, _: &[DeviceRule]) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 fn version1(resources: &Resources) -> Vec<Setting> {

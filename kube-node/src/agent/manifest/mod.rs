@@ -13,7 +13,7 @@ mod validate;
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
-use rustix::fs::inotify::WatchFlags;
+use kube_node_host::sys::Events;
 use tokio::sync::watch;
 
 use self::{known::Known, texts::Texts};
@@ -35,11 +35,7 @@ const SETTLED: Duration = Duration::from_millis(50);
 const LOOKS: usize = 20;
 
 /// After which changes of a folder its files are read. A file that is being written is read once it is closed.
-const CHANGES: WatchFlags = WatchFlags::CREATE
-    .union(WatchFlags::CLOSE_WRITE)
-    .union(WatchFlags::MOVED_FROM)
-    .union(WatchFlags::MOVED_TO)
-    .union(WatchFlags::DELETE);
+const CHANGES: Events = Events::Files;
 
 /// Where static pods come from.
 pub(super) struct Manifests {

@@ -1,0 +1,38 @@
+use std::ffi::CStr;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::path::Path;
+
+use rustix::fs::{Gid, Mode, OFlags, Uid};
+use rustix::io::{Errno, Result};
+
+use super::{Cross, Events, Propagation};
+
+pub const O_PATH: OFlags = OFlags::NONBLOCK;
+
+pub fn open_beneath(_: BorrowedFd<'_>, _: &Path, _: OFlags, _: Mode, _: Cross) -> Result<OwnedFd> {
+    Err(Errno::NOSYS)
+}
+
+pub fn chown(_: BorrowedFd<'_>, _: Option<Uid>, _: Option<Gid>) -> Result<()> {
+    Err(Errno::NOSYS)
+}
+
+pub fn mount(_: &str, _: &Path, _: &CStr) -> Result<()> {
+    Err(Errno::NOSYS)
+}
+
+pub fn bind(_: BorrowedFd<'_>, _: &Path) -> Result<()> {
+    Err(Errno::NOSYS)
+}
+
+pub fn propagate(_: &Path, _: Propagation) -> Result<()> {
+    Err(Errno::NOSYS)
+}
+
+pub fn detach(_: &Path) -> Result<()> {
+    Err(Errno::NOSYS)
+}
+
+pub fn inotify(_: &Path, _: Events) -> Result<OwnedFd> {
+    Err(Errno::NOSYS)
+}
