@@ -181,7 +181,12 @@ async fn grant(admin: &Client, name: &str, rules: &[Value], subject: &Value) -> 
 }
 
 /// Waits until the server goes by what was granted, a few milliseconds.
-async fn until_allowed(admin: &Client, user: &str, verb: &str, resource: &str) -> Result<(), Failure> {
+pub(crate) async fn until_allowed(
+    admin: &Client,
+    user: &str,
+    verb: &str,
+    resource: &str,
+) -> Result<(), Failure> {
     let asked = json!({"user": user, "resourceAttributes": {"verb": verb, "resource": resource}});
     let review =
         json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": asked});

@@ -94,6 +94,8 @@ async fn gateway_endpoint(flags: &Flags, admin: &Client) -> Result<Option<IpAddr
         "subjects": [{"kind": "ServiceAccount", "name": rights::INGRESS, "namespace": "kube-system"}]});
     objects::create(&objects::all::<ClusterRole>(admin), role).await?;
     objects::create(&objects::all::<ClusterRoleBinding>(admin), binding).await?;
+    let user = format!("system:serviceaccount:kube-system:{}", rights::INGRESS);
+    rights::until_allowed(admin, &user, "create", "services").await?;
     Ok(Some(ip))
 }
 
