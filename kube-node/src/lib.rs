@@ -120,6 +120,7 @@ mod agent;
 mod cgroups;
 mod claims;
 mod config;
+pub mod csi;
 mod devices;
 mod dns;
 mod env;
@@ -156,7 +157,7 @@ pub use kube_node_seam::{Error, Result};
 pub use node::{EvictionHard, EvictionSoft};
 pub use server::KubeletServer;
 pub use settings::Settings;
-pub use volumes::VolumeFolders;
+pub use volumes::{LocalVolumes, VolumeFolders};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

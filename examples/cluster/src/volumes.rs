@@ -6,9 +6,10 @@ use async_trait::async_trait;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::{Api, Client};
-use kube_ctrl::localpath::{Folders, LocalPathProvisioner, MemoryFolders, PROVISIONER};
+use kube_ctrl::localpath::{Folders, LocalPathProvisioner, MemoryFolders, PROVISIONER, Provision};
 use kube_ctrl::runner::Informers;
-use kube_node::VolumeFolders;
+use kube_node::seam::{NewVolume, VolumeProvisioner};
+use kube_node::{LocalVolumes, VolumeFolders};
 use serde_json::{Value, json};
 
 /// Folders below one of this machine's.
@@ -23,14 +24,22 @@ impl Folders for LocalFolders {
     }
 
     async fn remove(&self, volume: &str) -> Result<(), String> {
-        self.0.remove(volume).await.map_err(|error| error.to_string())
+        LocalVolumes::new(self.0.clone()).delete(volume).await.map_err(|error| error.to_string())
+    }
+
+    async fn provision(&self, request: &Provision) -> Result<String, String> {
+        let Some(bytes) = request.bytes else { return self.make(&request.volume).await };
+        let mut volume = NewVolume::new(&request.volume, bytes);
+        (volume.block, volume.fs_type) = (request.block, request.fs_type.clone());
+        let created = LocalVolumes::new(self.0.clone()).create(&volume).await;
+        created.map(|_| String::new()).map_err(|error| error.to_string())
     }
 }
 
 /// Marks the storage class that claims get which name none.
 pub const DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
 
-/// Labels the nodes whose claims get folders: those of the machine that the provisioner runs on.
+/// Labels the nodes on which local volumes are provisioned.
 pub const FOLDERS: (&str, &str) = ("cluster.local/volumes", "folders");
 
 /// Which nodes these are, as a storage class says it: pods with claims go to no other.

@@ -16,6 +16,36 @@ pub trait Folders: Debug + Send + Sync + 'static {
 
     /// Removes a directory and its contents without following symlinks. Succeeds if there is none.
     async fn remove(&self, volume: &str) -> Result<(), String>;
+
+    /// Creates a volume on a node unless it exists, and returns its path there. This is the method that the provisioner calls; by default
+    /// it refuses a volume with a size, and delegates to [`Folders::make`].
+    async fn provision(&self, request: &Provision) -> Result<String, String> {
+        match request.bytes {
+            Some(_) => Err("this node does not support sized volumes".to_owned()),
+            None => self.make(&request.volume).await,
+        }
+    }
+
+    /// Removes a volume from a node. This is the method that the provisioner calls; by default it delegates to [`Folders::remove`].
+    async fn remove_from(&self, _node: &str, volume: &str) -> Result<(), String> {
+        self.remove(volume).await
+    }
+}
+
+/// A volume to create.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Provision {
+    /// The PV's name.
+    pub volume: String,
+    /// The node that the scheduler has selected.
+    pub node: String,
+    /// The size to enforce; `None` for a directory.
+    pub bytes: Option<u64>,
+    /// Whether it is a raw block volume, which has a size.
+    pub block: bool,
+    /// The file system of a sized volume; empty for the default.
+    pub fs_type: String,
 }
 
 /// In-memory [`Folders`], for simulated nodes and tests.
@@ -36,6 +66,10 @@ impl Folders for MemoryFolders {
     async fn make(&self, volume: &str) -> Result<String, String> {
         self.known.lock().insert(volume.to_owned());
         Ok(format!("/simulated/{volume}"))
+    }
+
+    async fn provision(&self, request: &Provision) -> Result<String, String> {
+        self.make(&request.volume).await
     }
 
     async fn remove(&self, volume: &str) -> Result<(), String> {

@@ -16,15 +16,16 @@
 //! # let _ = provisioner;
 //! ```
 //!
-//! A folder has no size: what a claim asks for is noted, and grows when the claim does, but nobody keeps to it. Claims for block devices, and
-//! those that are to begin with the data of a snapshot or of another volume, are refused.
+//! A directory has no size: a PVC's request is recorded, and grows when the PVC does, but is not enforced. A StorageClass with the parameter
+//! `sized: "true"` gets volumes of the CSI driver [`DRIVER`] instead, which enforce their size and can be raw block volumes; `fsType`
+//! chooses their file system. Other parameters, and PVCs with a data source or a selector, are refused.
 
 mod folders;
 mod plan;
 #[cfg(test)]
 mod tests;
 
-pub use folders::{Folders, MemoryFolders};
+pub use folders::{Folders, MemoryFolders, Provision};
 
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::storage::{self, PROVISIONED_BY, PROVISIONER as ASKED, SELECTED_NODE, annotation, claim_of};
@@ -39,6 +40,9 @@ use std::sync::Arc;
 /// The provisioner name for StorageClasses.
 pub const PROVISIONER: &str = "kube-node/local-path";
 
+/// The CSI driver of sized volumes: that of `kube_node::LocalVolumes`.
+pub const DRIVER: &str = "local.kube-node";
+
 /// The local-path provisioner for a set of nodes.
 #[derive(Debug)]
 pub struct LocalPathProvisioner {
@@ -48,6 +52,8 @@ pub struct LocalPathProvisioner {
     classes: Informer<StorageClass>,
     nodes: Informer<Node>,
     served: BTreeSet<String>,
+    /// Nodes with this label are served too.
+    label: Option<String>,
     folders: Arc<dyn Folders>,
 }
 
@@ -88,8 +94,23 @@ impl LocalPathProvisioner {
             classes: informers.get(),
             nodes: informers.get(),
             served: nodes.into_iter().collect(),
+            label: None,
             folders,
         }
+    }
+
+    /// Also serves every node that has this label. A released PV whose Node no longer exists is deleted, and its data is left alone.
+    #[must_use]
+    pub fn with_labelled_nodes(self, label: impl Into<String>) -> Self {
+        Self { label: Some(label.into()), ..self }
+    }
+
+    fn serves(&self, node: &str) -> bool {
+        let has = |label: &String| {
+            let known = self.nodes.get(&Key::cluster(node));
+            known.is_none_or(|node| node.metadata.labels.as_ref().is_some_and(|all| all.contains_key(label)))
+        };
+        self.served.contains(node) || self.label.as_ref().is_some_and(has)
     }
 
     async fn claim(&self, claim: Arc<PersistentVolumeClaim>) -> Result<Option<View>> {
@@ -101,8 +122,7 @@ impl LocalPathProvisioner {
                 .map(|v| View::Grown(claim, v)));
         }
         let asked = ASKED.iter().any(|key| annotation(&claim.metadata, key) == Some(PROVISIONER));
-        let node =
-            annotation(&claim.metadata, SELECTED_NODE).filter(|node| asked && self.served.contains(*node));
+        let node = annotation(&claim.metadata, SELECTED_NODE).filter(|node| asked && self.serves(node));
         let Some(node) = node.filter(|_| claim.metadata.deletion_timestamp.is_none()) else {
             return Ok(None);
         };
@@ -119,9 +139,9 @@ impl LocalPathProvisioner {
             labels.and_then(|labels| labels.get(plan::HOST)).cloned().unwrap_or_else(|| node.to_owned());
         let class = storage::claimed_class(&claim).unwrap_or_default();
         let class = self.classes.get(&Key::cluster(class)).ok_or_else(|| missing("class", class))?;
-        let folder = match plan::refusal(&claim) {
-            Some(why) => Err(why.to_owned()),
-            None => self.folders.make(&name).await,
+        let folder = match plan::provision(&claim, &class, node) {
+            Ok(request) => self.folders.provision(&request).await,
+            Err(why) => Err(why),
         };
         Ok(Some(View::Wanted { claim, class, host, folder }))
     }
@@ -135,12 +155,15 @@ impl LocalPathProvisioner {
             return Ok(None);
         };
         let Some(place) = claim_of(&volume).map(storage::key_of) else { return Ok(None) };
-        let claims: Api<PersistentVolumeClaim> = Api::namespaced(client, &place.namespace);
+        let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &place.namespace);
         let named = claims.get_opt(&place.name).await?.and_then(|claim| claim.spec?.volume_name);
+        let node = annotation(&volume.metadata, plan::NODE).unwrap_or_default();
         let removed = if named.as_deref() == Some(name) {
             Err(format!("PVC {place} still references the volume"))
+        } else if !self.served.contains(node) && Api::<Node>::all(client).get_opt(node).await?.is_none() {
+            Ok(())
         } else {
-            self.folders.remove(name).await
+            self.folders.remove_from(node, name).await
         };
         Ok(Some(View::Released(Arc::new(volume), removed)))
     }
@@ -149,7 +172,7 @@ impl LocalPathProvisioner {
     fn made(&self, volume: &PersistentVolume) -> bool {
         let node = annotation(&volume.metadata, plan::NODE);
         annotation(&volume.metadata, PROVISIONED_BY) == Some(PROVISIONER)
-            && node.is_some_and(|node| self.served.contains(node))
+            && node.is_some_and(|node| self.serves(node))
     }
 }
 

@@ -1,6 +1,6 @@
 //! What is written about a folder.
 
-use super::{PROVISIONER, View};
+use super::{DRIVER, PROVISIONER, Provision, View};
 use crate::runner::{Action, Delete, Kind, Note, Patch, Plan, Severity, Target, reference};
 use crate::storage::{PROVISIONED_BY, SELECTED_NODE, annotation, claim_of, claimed_class, size, wanted_size};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
@@ -20,14 +20,40 @@ pub(super) fn volume_name(claim: &PersistentVolumeClaim) -> String {
     format!("pvc-{}", claim.metadata.uid.as_deref().unwrap_or_default())
 }
 
-/// Why no folder is what a claim asks for.
-pub(super) fn refusal(claim: &PersistentVolumeClaim) -> Option<&'static str> {
-    let spec = claim.spec.as_ref()?;
-    if spec.volume_mode.as_deref() == Some("Block") {
-        return Some("local-path does not support block volumes");
+fn parameter<'a>(class: &'a StorageClass, key: &str) -> Option<&'a String> {
+    class.parameters.as_ref()?.get(key)
+}
+
+fn is_sized(class: &StorageClass) -> bool {
+    parameter(class, "sized").is_some_and(|sized| sized == "true")
+}
+
+/// The volume that a claim asks for, or why there can be none.
+pub(super) fn provision(
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
+    node: &str,
+) -> Result<Provision, String> {
+    let spec = claim.spec.clone().unwrap_or_default();
+    let block = spec.volume_mode.as_deref() == Some("Block");
+    let is_known = |(key, value): &(&String, &String)| match key.as_str() {
+        "sized" => ["true", "false"].contains(&value.as_str()),
+        key => key == "fsType" && is_sized(class),
+    };
+    if let Some((key, value)) = class.parameters.iter().flatten().find(|parameter| !is_known(parameter)) {
+        return Err(format!("local-path does not support the parameter {key}: {value:?}"));
     }
-    let is_filled = spec.data_source.is_some() || spec.data_source_ref.is_some();
-    is_filled.then_some("local-path does not support data sources")
+    let refusals = [
+        (block && !is_sized(class), "block volumes, except in a StorageClass with the parameter sized"),
+        (spec.data_source.is_some() || spec.data_source_ref.is_some(), "data sources"),
+        (spec.selector.is_some(), "selectors"),
+    ];
+    if let Some((_, what)) = refusals.iter().find(|(is_refused, _)| *is_refused) {
+        return Err(format!("local-path does not support {what}"));
+    }
+    let bytes = is_sized(class).then(|| u64::try_from(wanted_size(claim).value()).unwrap_or(u64::MAX));
+    let fs_type = parameter(class, "fsType").filter(|_| !block).cloned().unwrap_or_default();
+    Ok(Provision { volume: volume_name(claim), node: node.to_owned(), bytes, block, fs_type })
 }
 
 fn phase(volume: &PersistentVolume) -> Option<&str> {
@@ -51,11 +77,17 @@ pub(super) fn is_parted(volume: &PersistentVolume) -> bool {
     is_held && is_leaving && phase(volume) != Some("Bound") && !is_released(volume)
 }
 
+fn is_driven(volume: &PersistentVolume) -> bool {
+    volume.spec.as_ref().is_some_and(|spec| spec.csi.is_some())
+}
+
 pub(super) fn has_grown(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> bool {
     let wanted = wanted_size(claim);
     let noted = size(volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()));
     let told = size(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
     let bound = claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound"));
+    // The PVC of a sized volume stays behind until its node has expanded it.
+    let told = told.filter(|_| !is_driven(volume));
     bound && [noted, told].into_iter().any(|size| size.is_some_and(|size| size < wanted))
 }
 
@@ -106,7 +138,7 @@ fn volume(claim: &PersistentVolumeClaim, class: &StorageClass, host: &str, path:
     let on_host = json!({"matchExpressions": [{"key": HOST, "operator": "In", "values": [host]}]});
     let capacity = spec.resources.and_then(|resources| resources.requests).unwrap_or_default();
     let node = annotation(&claim.metadata, SELECTED_NODE);
-    let volume = json!({
+    let mut volume = json!({
         "metadata": {
             "name": volume_name(claim),
             "annotations": {PROVISIONED_BY: PROVISIONER, NODE: node},
@@ -115,24 +147,43 @@ fn volume(claim: &PersistentVolumeClaim, class: &StorageClass, host: &str, path:
         "spec": {
             "capacity": {"storage": capacity.get("storage")},
             "accessModes": spec.access_modes,
-            "volumeMode": "Filesystem",
+            "volumeMode": spec.volume_mode.as_deref().unwrap_or("Filesystem"),
+            "mountOptions": class.mount_options,
             "storageClassName": claimed_class(claim),
             "persistentVolumeReclaimPolicy": class.reclaim_policy.as_deref().unwrap_or("Delete"),
             "claimRef": reference(claim),
-            "local": {"path": path},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [on_host]}},
         },
     });
+    match is_sized(class) {
+        true => {
+            volume["spec"]["csi"] = json!({"driver": DRIVER, "volumeHandle": volume_name(claim), "fsType": parameter(class, "fsType")})
+        }
+        false => volume["spec"]["local"] = json!({"path": path}),
+    }
     serde_json::from_value(volume).unwrap_or_default()
 }
 
-/// A folder has room for whatever is asked: volume and claim only have to say so.
+/// A directory has room for whatever is asked: PV and PVC only have to say so. A sized volume is left to its node.
 fn grow(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action> {
-    let size = json!({"capacity": {"storage": wanted_size(claim).to_string()}});
-    let of_volume = Patch { target: Target::of(volume), subresource: None, body: json!({"spec": size}) };
+    let size = json!({"storage": wanted_size(claim).to_string()});
+    let waiting = json!({"type": "FileSystemResizePending", "status": "True", "message": "Waiting for a pod on the node to finish the file system resize."});
+    let status = match is_driven(volume) {
+        true => {
+            json!({"allocatedResources": size, "allocatedResourceStatuses": {"storage": "NodeResizePending"}, "conditions": [waiting]})
+        }
+        false => json!({"capacity": size}),
+    };
+    // The PVC first: once the PV has grown, nothing is tried again.
     let of_claim =
-        Patch { target: Target::of(claim), subresource: Some("status"), body: json!({"status": size}) };
-    vec![of_volume.into(), of_claim.into()]
+        Patch { target: Target::of(claim), subresource: Some("status"), body: json!({"status": status}) };
+    let of_volume =
+        Patch { target: Target::of(volume), subresource: None, body: json!({"spec": {"capacity": size}}) };
+    if is_driven(volume) {
+        vec![of_claim.into(), of_volume.into()]
+    } else {
+        vec![of_volume.into(), of_claim.into()]
+    }
 }
 
 fn let_go(volume: &PersistentVolume) -> Action {

@@ -29,6 +29,7 @@ mod storage;
 mod stream;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod volume;
 
 // Shared by the kubelet and the embedded runtime. Not a public API.
 #[doc(hidden)]
@@ -62,6 +63,7 @@ pub use stream::{
 };
 #[doc(hidden)]
 pub use sysctl::{SysctlScope, normalize_sysctl, sysctl_file};
+pub use volume::{AccessMode, ExpandVolume, NewVolume, NodeInfo, Secrets, VolumeOptions, VolumeProvisioner};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use async_trait::async_trait;
 
 use super::PodRef;
-use crate::Result;
+use crate::{Error, ExpandVolume, NodeInfo, Result, VolumeOptions};
 
 /// Brings volumes onto the node, with the semantics of CSI v1's `Node` service. The general rules are in [the module's documentation](super).
 ///
@@ -42,6 +42,28 @@ pub trait StoragePlugin: Send + Sync {
 
     /// How full the volume is.
     async fn stats(&self, volume: &VolumeRef, path: &std::path::Path) -> Result<VolumeStats>;
+
+    /// Whether it honours [`VolumeOptions::block`]. By default it does not, and the kubelet refuses raw block volumes.
+    fn supports_block(&self) -> bool {
+        false
+    }
+
+    /// Whether [`expand`](Self::expand) is implemented. By default it is not.
+    fn supports_expansion(&self) -> bool {
+        false
+    }
+
+    /// Grows a published volume, with its file system, to at least [`ExpandVolume::bytes`]. Idempotent; it never shrinks one.
+    /// [`Error::Invalid`] marks the expansion as infeasible, and it is not retried.
+    async fn expand(&self, request: &ExpandVolume) -> Result<()> {
+        let _ = request;
+        Err(Error::Unsupported("volume expansion"))
+    }
+
+    /// What the node's CSINode says about this driver. By default: the node's name, no topology and no limit.
+    async fn node_info(&self) -> Result<NodeInfo> {
+        Ok(NodeInfo::default())
+    }
 }
 
 /// A volume of a driver.
@@ -64,6 +86,10 @@ pub struct StageVolume {
     pub fs_type: String,
     /// Mount options.
     pub mount_flags: Vec<String>,
+    /// The `fsGroup` of the pod that needs it staged.
+    pub fs_group: Option<i64>,
+    /// Access mode, volume mode, publish context and the secrets of `nodeStageSecretRef`.
+    pub options: VolumeOptions,
 }
 
 /// See [`StoragePlugin::publish`].
@@ -85,6 +111,8 @@ pub struct PublishVolume {
     pub pod: PodRef,
     /// The group that must be able to use it.
     pub fs_group: Option<i64>,
+    /// Access mode, volume mode, publish context and the secrets of `nodePublishSecretRef`.
+    pub options: VolumeOptions,
 }
 
 /// How full a volume is.

@@ -38,7 +38,7 @@ use crate::{
     podresources,
     seam::{Runtime, ShutdownSource, StoragePlugin},
     server::{Allowed, KubeletServer},
-    volumes::{Attached, VolumeManager},
+    volumes::{Attached, LocalVolumes, Plugins, VolumeManager},
     worker::{Context, Stages},
 };
 
@@ -55,7 +55,8 @@ macro_rules! together {
 pub struct Agent {
     client: Client,
     runtime: Arc<dyn Runtime>,
-    plugins: Vec<Arc<dyn StoragePlugin>>,
+    plugins: Plugins,
+    local: Option<LocalVolumes>,
     config: Arc<Config>,
     clock: Clock,
     pub(super) table: PodTable,
@@ -100,7 +101,8 @@ impl Agent {
         Ok(Self {
             client,
             runtime,
-            plugins,
+            plugins: Plugins::new(plugins),
+            local: None,
             config: Arc::new(config),
             clock,
             table: PodTable::default(),
@@ -131,6 +133,14 @@ impl Agent {
         Self { machine: Some(source), ..self }
     }
 
+    /// Adds these volumes as a storage plugin, and lets a provisioner create and delete them through [`server`](Self::server), with `PUT`
+    /// and `DELETE` of `/volumes/NAME`.
+    #[must_use]
+    pub fn with_local_volumes(self, volumes: LocalVolumes) -> Self {
+        self.plugins.add(Arc::new(volumes.clone()));
+        Self { local: Some(volumes), ..self }
+    }
+
     /// Whether the node is registered and reports Ready; follows changes.
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
@@ -139,7 +149,14 @@ impl Agent {
     /// The node's HTTP interface for those who are `allowed`, which knows its pods.
     pub fn server(&self, allowed: Allowed) -> KubeletServer {
         let server = KubeletServer::new(Arc::clone(&self.runtime), self.clock, allowed);
-        server.with_agent(self.table.clone(), Arc::clone(&self.config), self.metrics.clone(), &self.client)
+        let storage = (self.plugins.clone(), self.local.clone());
+        server.with_agent(
+            self.table.clone(),
+            Arc::clone(&self.config),
+            self.metrics.clone(),
+            &self.client,
+            storage,
+        )
     }
 
     /// Runs until shutdown; containers stay.
@@ -207,19 +224,25 @@ impl Agent {
         );
     }
 
-    /// Lets those register that have devices, where containers are real, and tells who has them. Does not return.
+    /// Lets device plugins, DRA drivers and CSI drivers register, where containers are real, and serves pod resources. Does not return.
     async fn serve_devices(&self, devices: &Arc<Devices>) {
         if self.config.files == Files::Skip || sockets::are_taken(&self.config.root_dir).await {
             std::future::pending::<()>().await;
         }
         let root = &self.config.root_dir;
         let plugins: Arc<dyn Handler> = Arc::new(Arc::clone(devices));
-        let registry = Registry::new(root, [("DevicePlugin", plugins), ("DRAPlugin", self.claims.handler())]);
+        let (csi, csi_node) =
+            self.plugins.registrar(self.client.clone(), &self.config.node_name, root.clone());
+        let registry = Registry::new(
+            root,
+            [("DevicePlugin", plugins), ("DRAPlugin", self.claims.handler()), ("CSIPlugin", csi)],
+        );
         let (pods, claims) = (self.table.clone(), Arc::clone(&self.claims));
         let resources = podresources::Sources { pods, devices: Arc::clone(devices), claims };
         tokio::join!(
             devices.serve(),
             registry.follow(),
+            csi_node,
             self.claims.keep_slices(&self.config.node_name),
             podresources::serve(root, resources),
         );

@@ -19,7 +19,8 @@ use async_trait::async_trait;
 use crate::Result;
 
 #[cfg(test)]
-pub(crate) use messages::{Empty, Info, Status};
+pub(crate) use messages::Empty;
+pub(crate) use messages::{Info, Status};
 pub(crate) use registry::Registry;
 
 /// What a plugin has said of itself.

@@ -15,7 +15,7 @@ use super::{
     spec::{PodContainer, host_network, pod_ref, spec_of},
 };
 use crate::{
-    Error, Result,
+    Result,
     seam::{
         ContainerConfig, ContainerLinux, DnsConfig, ImageStatus, Mount, PodRef, PortMapping, Protocol,
         SandboxConfig, SandboxLinux, SecurityProfile, normalize_sysctl,
@@ -152,12 +152,6 @@ pub(crate) fn container_config(
     inputs: ContainerInputs,
 ) -> Result<ContainerConfig> {
     let spec = &container.spec;
-    if let Some(device) = spec.volume_devices.iter().flatten().next() {
-        return Err(Error::Invalid(format!(
-            "volumeDevices: {:?}: raw block volumes are not supported",
-            device.name
-        )));
-    }
     let security = container_security(pod, container, &inputs.image, inputs.target, &inputs.seccomp)?;
     let lookup = |name: &str| inputs.envs.iter().rev().find(|(k, _)| k == name).map(|(_, v)| v.clone());
     let expanded = |list: &Option<Vec<String>>| list.iter().flatten().map(|t| expand(t, lookup)).collect();

@@ -44,6 +44,17 @@ impl Link {
         Q: prost::Message + Send + Sync + 'static,
         A: prost::Message + Default + Send + Sync + 'static,
     {
+        let answer = tokio::time::timeout(patience, self.call(method, question)).await;
+        let answer = answer.map_err(|_| Error::Deadline(method.to_owned()))?;
+        answer.map_err(|status| Error::Failed(status.message().to_owned()))
+    }
+
+    /// A unary call without a deadline, which keeps the status of a failure.
+    pub(crate) async fn call<Q, A>(&self, method: &'static str, question: Q) -> Result<A, tonic::Status>
+    where
+        Q: prost::Message + Send + Sync + 'static,
+        A: prost::Message + Default + Send + Sync + 'static,
+    {
         let sender = self.0.clone();
         let service = tower::service_fn(move |request| {
             let mut sender = sender.clone();
@@ -51,9 +62,7 @@ impl Link {
         });
         let mut grpc = Grpc::with_origin(service, Uri::from_static("http://localhost"));
         let (path, codec) = (PathAndQuery::from_static(method), ProstCodec::<Q, A>::default());
-        let answer = tokio::time::timeout(patience, grpc.unary(Request::new(question), path, codec)).await;
-        let answer = answer.map_err(|_| Error::Deadline(method.to_owned()))?;
-        answer.map(tonic::Response::into_inner).map_err(|status| Error::Failed(status.message().to_owned()))
+        grpc.unary(Request::new(question), path, codec).await.map(tonic::Response::into_inner)
     }
 }
 

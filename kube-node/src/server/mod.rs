@@ -56,6 +56,7 @@ mod route;
 mod stats;
 mod system_logs;
 mod upgrade;
+mod volumes;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -75,6 +76,7 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::seam::Runtime;
 use crate::stats::Collector;
+use crate::volumes::{LocalVolumes, Plugins};
 use crate::{Clock, Error};
 use route::Route;
 
@@ -127,6 +129,7 @@ struct OfAgent {
     config: Arc<Config>,
     metrics: Metrics,
     reviewer: Option<auth::Reviewer>,
+    local: Option<LocalVolumes>,
 }
 
 impl std::fmt::Debug for KubeletServer {
@@ -150,12 +153,13 @@ impl KubeletServer {
         config: Arc<Config>,
         metrics: Metrics,
         client: &kube::Client,
+        (plugins, local): (Plugins, Option<LocalVolumes>),
     ) -> Self {
         let measured = Some((Arc::clone(&config), pods.clone()));
-        let stats = Arc::new(Collector::new(Arc::clone(&self.runtime), self.clock, measured));
+        let stats = Arc::new(Collector::new(Arc::clone(&self.runtime), self.clock, measured).asking(plugins));
         let reviewer =
             config.webhook_auth.then(|| auth::Reviewer::new(client.clone(), config.node_name.clone()));
-        Self { agent: Some(Arc::new(OfAgent { pods, config, metrics, reviewer })), stats, ..self }
+        Self { agent: Some(Arc::new(OfAgent { pods, config, metrics, reviewer, local })), stats, ..self }
     }
 
     /// The code of an async function belongs to whoever polls it: boxed in a function without parameters it is compiled here, once.
@@ -198,6 +202,10 @@ impl KubeletServer {
             Route::Configz => agent.map_or_else(not_found, |agent| Ok(json(&about::configz(&agent.config)))),
             Route::SystemLogs(path) => match agent.and_then(|agent| agent.config.system_log_dir.as_ref()) {
                 Some(folder) => system_logs::answer(folder, &path).await,
+                None => not_found(),
+            },
+            Route::Volume(name, create) => match agent.and_then(|agent| agent.local.as_ref()) {
+                Some(local) => volumes::answer(local, name, create).await,
                 None => not_found(),
             },
             Route::Forward(at, parameters) => forward::answer(self.runtime, &at, &parameters, parts).await,

@@ -16,6 +16,8 @@ pub(super) enum Route {
     Configz,
     /// A path below the machine's log folder.
     SystemLogs(String),
+    /// A local volume to create, with these parameters, or else to delete.
+    Volume(String, Option<Vec<(String, String)>>),
 }
 
 /// What a client has to be allowed: this verb on one of these subresources of the Node.
@@ -51,6 +53,8 @@ impl Route {
             Self::Pods => ("get", &["pods", "proxy"]),
             Self::Configz => ("get", &["configz", "proxy"]),
             Self::SystemLogs(_) => ("get", &["log"]),
+            Self::Volume(_, Some(_)) => ("update", &["proxy"]),
+            Self::Volume(_, None) => ("delete", &["proxy"]),
         };
         Access { verb, subresources }
     }
@@ -65,6 +69,9 @@ impl Route {
             (["logs", path @ ..], &Method::GET) => decoded(&path.join("/").replace('+', "%2B"))
                 .map(Self::SystemLogs)
                 .ok_or(StatusCode::NOT_FOUND),
+            (["volumes", name @ ..], &Method::PUT | &Method::DELETE) => {
+                names(name).map(|[name]| Self::Volume(name, (method == Method::PUT).then_some(parameters)))
+            }
             (["containerLogs", place @ ..], &Method::GET) => Ok(Self::Logs(Place::parse(place)?, parameters)),
             (["exec", place @ ..], &Method::GET | &Method::POST) => {
                 let place = Place::parse(place)?;

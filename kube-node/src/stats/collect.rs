@@ -56,6 +56,12 @@ impl Collector {
         Self { runtime, clock, since, agent, memory: Mutex::default(), disks: Mutex::default() }
     }
 
+    /// Asks these plugins about their volumes.
+    pub(crate) fn asking(mut self, plugins: crate::volumes::Plugins) -> Self {
+        self.disks.get_mut().plugins = plugins;
+        self
+    }
+
     pub(crate) async fn summary(&self, detail: Detail) -> Result<Summary> {
         let details = match detail {
             Detail::All => Some(self.details().await?),

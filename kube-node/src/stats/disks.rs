@@ -9,8 +9,8 @@ use tokio::task::JoinHandle;
 use crate::config::Config;
 use crate::node::{Left, disk_left};
 use crate::pod::config::log_dir;
-use crate::seam::PodRef;
-use crate::volumes::{PodDirs, blocking, places};
+use crate::seam::{PodRef, VolumeStats};
+use crate::volumes::{Plugins, PodDirs, blocking, of_drivers, places};
 use crate::{Error, Result};
 
 /// How long a count is good; upstream's.
@@ -39,8 +39,9 @@ pub(super) struct Counted {
 type Counts = Vec<(String, Arc<OnDisk>)>;
 
 /// The last counts, and the one that is under way.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Disks {
+    pub(super) plugins: Plugins,
     last: HashMap<String, Arc<OnDisk>>,
     /// Stays until it ends, however long that takes: there is no second one beside it.
     counting: Option<JoinHandle<Result<Counts>>>,
@@ -78,9 +79,7 @@ impl Disks {
             let last = self.last.get(&pod.uid).map(|last| OnDisk::clone(last)).unwrap_or_default();
             self.last.insert(pod.uid.clone(), Arc::new(OnDisk { at: now, ..last }));
         }
-        let config = Arc::clone(config);
-        let count = move || Ok(old.into_iter().map(|pod| count(&config, pod, now)).collect());
-        self.counting = Some(tokio::spawn(blocking(count)));
+        self.counting = Some(tokio::spawn(count_all(Arc::clone(config), self.plugins.clone(), old, now)));
     }
 
     /// Takes what has been counted, if that comes in time.
@@ -98,13 +97,42 @@ impl Disks {
     }
 }
 
-fn count(config: &Config, pod: PodRef, at: Timestamp) -> (String, Arc<OnDisk>) {
+async fn count_all(
+    config: Arc<Config>,
+    plugins: Plugins,
+    pods: Vec<PodRef>,
+    at: Timestamp,
+) -> Result<Counts> {
+    let dirs: Vec<_> = pods.iter().map(|pod| PodDirs::new(&config.root_dir, &pod.uid)).collect();
+    let told = futures::future::join_all(dirs.iter().map(|dirs| of_drivers(&plugins, dirs))).await;
+    blocking(move || {
+        Ok(pods.into_iter().zip(told).map(|(pod, told)| count(&config, pod, told, at)).collect())
+    })
+    .await
+}
+
+fn of_driver((name, stats): (String, VolumeStats)) -> Counted {
+    let left = |all: u64, used| Left { all, free: all.saturating_sub(used) };
+    let left = [left(stats.capacity_bytes, stats.used_bytes), left(stats.inodes, stats.inodes_used)];
+    Counted { name, content: Content { bytes: stats.used_bytes, files: stats.inodes_used }, left }
+}
+
+fn count(
+    config: &Config,
+    pod: PodRef,
+    told: Vec<(String, VolumeStats)>,
+    at: Timestamp,
+) -> (String, Arc<OnDisk>) {
     let logs = std::fs::read_dir(log_dir(&config.log_dir, &pod)).into_iter().flatten().flatten();
     let logs = logs.filter_map(|log| Some((log.file_name().into_string().ok()?, content(&log.path()).ok()?)));
     let volumes = places(&PodDirs::new(&config.root_dir, &pod.uid)).into_iter().filter_map(|(name, path)| {
         Some(Counted { name, content: content(&path).ok()?, left: disk_left(&path) })
     });
-    let found = OnDisk { at, logs: logs.collect(), volumes: volumes.collect() };
+    let found = OnDisk {
+        at,
+        logs: logs.collect(),
+        volumes: volumes.chain(told.into_iter().map(of_driver)).collect(),
+    };
     (pod.uid, Arc::new(found))
 }
 

@@ -5,8 +5,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use k8s_openapi::api::{core::v1::Node, storage::v1::CSIDriver};
-use kube::{Api, Client};
+use k8s_openapi::api::core::v1::Node;
 use kube_ctrl_informer::revision_of;
 use tokio::{sync::watch, time::timeout};
 
@@ -60,10 +59,15 @@ impl Attached {
         });
     }
 
+    /// Has the node's status say at once which volumes are in use.
+    pub(super) fn changed(&self) {
+        self.begun.send_modify(|begun| *begun += 1);
+    }
+
     /// Waits until a volume that is in use from now on is attached.
     pub(super) async fn wait(&self, volume: &str) -> Result<()> {
         let mut known = self.known.subscribe();
-        self.begun.send_modify(|begun| *begun += 1);
+        self.changed();
         let begun = *self.begun.borrow();
         let is_there = known.wait_for(|known| known.told >= begun && known.volumes.contains(volume));
         match timeout(PATIENCE, is_there).await {
@@ -71,10 +75,4 @@ impl Attached {
             _ => Err(Error::Failed("volume not attached according to node status".to_owned())),
         }
     }
-}
-
-/// Whether volumes of a driver have to be attached: the cluster's CSIDriver says so. Without one the driver sees to everything itself.
-pub(super) async fn is_needed(client: &Client, driver: &str) -> Result<bool> {
-    let driver = Api::<CSIDriver>::all(client.clone()).get_opt(driver).await?;
-    Ok(driver.is_some_and(|driver| driver.spec.attach_required != Some(false)))
 }

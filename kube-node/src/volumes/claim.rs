@@ -1,23 +1,56 @@
 //! Resolves a PVC to its volume.
 
-use std::path::PathBuf;
-
 use k8s_openapi::api::core::v1::{
-    CSIPersistentVolumeSource, HostPathVolumeSource, PersistentVolume, PersistentVolumeClaim, Pod, Volume,
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Volume,
 };
 use kube::{Api, Client};
 
-use crate::{Error, Result, pod::spec::pod_ref, seam::PodRef};
+use crate::{
+    Error, Result,
+    pod::spec::{pod_ref, spec_of},
+    seam::PodRef,
+};
 
-/// Where a persistent volume is.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) enum Backing {
-    /// In a folder of the node, made when it is missing.
-    HostPath(HostPathVolumeSource),
-    /// At a path of the node.
-    Local(PathBuf),
-    /// With a driver; and the options that it is to be mounted with.
-    Driver(Box<CSIPersistentVolumeSource>, Vec<String>),
+/// A PVC and the PV that it is bound to.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Bound {
+    pub(super) claim: PersistentVolumeClaim,
+    pub(super) name: String,
+    pub(super) spec: PersistentVolumeSpec,
+}
+
+impl Bound {
+    pub(super) fn is_block(&self) -> bool {
+        self.spec.volume_mode.as_deref() == Some("Block")
+    }
+
+    pub(super) fn mount_options(&self) -> &[String] {
+        self.spec.mount_options.as_deref().unwrap_or_default()
+    }
+
+    /// Fails if a container mounts a raw block volume, or wants a file system as a device.
+    pub(super) fn check_mode(&self, pod: &Pod, volume: &str) -> Result<()> {
+        let spec = spec_of(pod);
+        let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+        let (is_misused, mode, field) = match self.is_block() {
+            true => (
+                containers.any(|c| c.volume_mounts.iter().flatten().any(|m| m.name == volume)),
+                "Block",
+                "volumeMounts",
+            ),
+            false => (
+                containers.any(|c| c.volume_devices.iter().flatten().any(|d| d.name == volume)),
+                "Filesystem",
+                "volumeDevices",
+            ),
+        };
+        match is_misused {
+            true => Err(Error::Invalid(format!(
+                "volume {volume} has volumeMode {mode}, but is specified in {field}"
+            ))),
+            false => Ok(()),
+        }
+    }
 }
 
 /// The claim behind a volume, if there is one, and whether the pod only reads it.
@@ -30,7 +63,7 @@ pub(crate) fn claim_name(pod: &Pod, volume: &Volume) -> Option<(String, bool)> {
 }
 
 /// What a claim in the pod's namespace is bound to. One that is `own` was made for the pod, and another of that name is somebody else's.
-pub(super) async fn backing(client: &Client, pod: &Pod, name: &str, own: bool) -> Result<Backing> {
+pub(super) async fn bound(client: &Client, pod: &Pod, name: &str, own: bool) -> Result<Bound> {
     let PodRef { namespace, name: pod, uid } = pod_ref(pod);
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &namespace);
     let claim = claims.get(name).await?;
@@ -40,15 +73,9 @@ pub(super) async fn backing(client: &Client, pod: &Pod, name: &str, own: bool) -
             format!("PVC {namespace}/{name} was not created for pod {namespace}/{pod} (pod is not owner)");
         return Err(Error::Failed(text));
     }
-    let is_bound = claim.status.is_some_and(|status| status.phase.as_deref() == Some("Bound"));
-    let bound = claim.spec.and_then(|spec| spec.volume_name).filter(|_| is_bound);
-    let bound = bound.ok_or_else(|| Error::Failed(format!("PVC {namespace}/{name} is not bound")))?;
-    let volume: PersistentVolume = Api::all(client.clone()).get(&bound).await?;
-    let spec = volume.spec.unwrap_or_default();
-    match (spec.host_path, spec.local, spec.csi) {
-        (Some(source), ..) => Ok(Backing::HostPath(source)),
-        (_, Some(local), _) => Ok(Backing::Local(PathBuf::from(local.path))),
-        (_, _, Some(source)) => Ok(Backing::Driver(Box::new(source), spec.mount_options.unwrap_or_default())),
-        _ => Err(Error::Unsupported("this kind of persistent volume")),
-    }
+    let is_bound = claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound"));
+    let bound = claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()).filter(|_| is_bound);
+    let name = bound.ok_or_else(|| Error::Failed(format!("PVC {namespace}/{name} is not bound")))?;
+    let volume: PersistentVolume = Api::all(client.clone()).get(&name).await?;
+    Ok(Bound { claim, name, spec: volume.spec.unwrap_or_default() })
 }

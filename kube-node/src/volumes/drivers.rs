@@ -7,123 +7,114 @@
 use std::{
     collections::{BTreeSet, HashMap},
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 
-use futures::{StreamExt, stream};
-use k8s_openapi::api::core::v1::CSIPersistentVolumeSource;
+use futures::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
     Attached, PodDirs, blocking, dirs,
     manager::io,
     notes::{self, Note, Staged},
-    ownership::Group,
+    plugins::{Driver, Plugins},
 };
 use crate::{
     Error, Result,
-    seam::{PodRef, PublishVolume, StageVolume, StoragePlugin, VolumeRef},
+    seam::{ExpandVolume, PublishVolume, StageVolume, VolumeRef},
     volumes::locks::Locks,
 };
 
-/// How many volumes are unstaged at the same time.
-const PARALLEL: usize = 4;
-
-/// The drivers of a node.
+/// The drivers of a node, and what they have been asked for.
 pub(super) struct Drivers {
-    plugins: HashMap<String, Arc<dyn StoragePlugin>>,
+    pub(super) plugins: Plugins,
     root: PathBuf,
     /// A volume is not unstaged while somebody begins to use it.
     locks: Locks<Note>,
     gone: Notify,
-}
-
-/// A volume that a pod wants.
-#[derive(Debug)]
-pub(super) struct Wanted {
-    pub(super) source: CSIPersistentVolumeSource,
-    pub(super) mount_flags: Vec<String>,
-    /// The pod's directory for this volume.
-    pub(super) parent: PathBuf,
-    pub(super) read_only: bool,
-    pub(super) pod: PodRef,
-    pub(super) fs_group: Option<i64>,
-    /// The same group, as long as the volume is to be given to it.
-    pub(super) group: Option<Group>,
-    /// What knows when the volume is attached, if it has to be.
-    pub(super) attached: Option<Attached>,
+    /// What this kubelet has published, by target path, without secrets; and the size that it has there.
+    published: Mutex<HashMap<PathBuf, (PublishVolume, Option<u64>)>>,
 }
 
 impl Drivers {
-    pub(super) fn new(plugins: Vec<Arc<dyn StoragePlugin>>, root: PathBuf) -> Self {
-        let plugins = plugins.into_iter().map(|p| (p.name().to_owned(), p)).collect();
-        Self { plugins, root, locks: Locks::default(), gone: Notify::new() }
+    pub(super) fn new(plugins: Plugins, root: PathBuf) -> Self {
+        Self { plugins, root, locks: Locks::default(), gone: Notify::new(), published: Mutex::default() }
     }
 
-    fn plugin(&self, name: &str) -> Result<&dyn StoragePlugin> {
-        let found = self.plugins.get(name).map(|plugin| &**plugin);
-        found.ok_or_else(|| {
-            Error::Failed(format!("driver name {name} not found in the list of registered CSI drivers"))
+    pub(super) fn published(&self, target: &Path) -> Option<PublishVolume> {
+        self.published.lock().get(target).map(|(request, _)| request.clone())
+    }
+
+    pub(super) fn remember(&self, request: PublishVolume) {
+        self.published.lock().insert(request.target_path.clone(), (request, None));
+    }
+
+    /// The size that a published volume was last expanded to, or else had at the first of these calls.
+    pub(super) fn size(&self, target: &Path, now: u64) -> u64 {
+        self.published.lock().get_mut(target).map_or(now, |(_, size)| *size.get_or_insert(now))
+    }
+
+    /// Notes that a pod uses a volume: from then on the node says so, and nobody unstages it.
+    pub(super) async fn reserve(&self, note: &Note, target: &Path, is_exclusive: bool) -> Result<()> {
+        let _alone = self.locks.lock(note).await;
+        let (note, root, own) =
+            (note.clone(), self.root.clone(), target.parent().unwrap_or(target).to_owned());
+        blocking(move || {
+            let is_other = |(dir, used): &(PathBuf, Note)| *used == note && dir.parent() != own.parent();
+            if is_exclusive && notes::in_pods(&root)?.iter().any(is_other) {
+                let text =
+                    "volume uses the ReadWriteOncePod access mode and is already in use by another pod";
+                return Err(Error::Conflict(text.to_owned()));
+            }
+            note.write(&own)
         })
+        .await
     }
 
-    /// Makes a volume visible to a pod, and ready on this node before; where it is then.
-    pub(super) async fn publish(&self, wanted: Wanted) -> Result<PathBuf> {
-        let plugin = self.plugin(&wanted.source.driver)?;
-        let Wanted { source, mount_flags, parent, .. } = wanted;
-        let note = Note { driver_name: source.driver, volume_handle: source.volume_handle };
-        if let Some(attached) = wanted.attached {
-            let (written, pods) = (note.clone(), parent.clone());
-            // From then on the node says that it uses the volume, and nobody unstages it.
-            blocking(move || written.write(&pods)).await?;
-            attached.wait(&note.unique_name()).await?;
-        }
-        let staging_path = notes::staging_path(&self.root, &note);
-        let volume = VolumeRef {
-            id: note.volume_handle.clone(),
-            attributes: source.volume_attributes.unwrap_or_default(),
+    pub(super) async fn stage(&self, driver: &Driver, note: &Note, request: &StageVolume) -> Result<()> {
+        let _alone = self.locks.lock(note).await;
+        let staged = Staged {
+            note: note.clone(),
+            dir: request.staging_path.parent().unwrap_or(&self.root).to_owned(),
         };
-        let fs_type = source.fs_type.unwrap_or_default();
-        let stage = StageVolume { volume, staging_path, fs_type, mount_flags };
-        {
-            let _alone = self.locks.lock(&note).await;
-            let (pods, staging) = (parent.clone(), stage.staging_path.clone());
-            blocking(move || {
-                // The pod's note first: from then on nobody takes the volume for unused.
-                note.write(&pods)?;
-                note.write(staging.parent().unwrap_or(&staging))?;
-                dirs::make(&staging).map_err(io("create", &staging))
-            })
-            .await?;
-            plugin.stage(&stage).await?;
+        let new = staged.clone();
+        let is_first = blocking(move || {
+            let is_first = !new.path().exists();
+            new.note.write(&new.dir)?;
+            dirs::make(&new.path()).map_err(io("create", &new.path())).map(|()| is_first)
+        });
+        let (is_first, result) = (is_first.await?, driver.plugin.stage(request).await);
+        // In CSI a final error means that nothing was staged.
+        let is_final = matches!(result, Err(Error::Failed(_) | Error::Invalid(_) | Error::Conflict(_)));
+        if is_final && is_first && driver.socket.is_some() {
+            let _unless_mounted = blocking(move || forget(&staged)).await;
         }
-        let publish = PublishVolume {
-            volume: stage.volume,
-            staging_path: stage.staging_path,
-            target_path: parent.join("mount"),
-            read_only: wanted.read_only,
-            fs_type: stage.fs_type,
-            mount_flags: stage.mount_flags,
-            pod: wanted.pod,
-            fs_group: wanted.fs_group,
-        };
-        plugin.publish(&publish).await?;
-        let target = publish.target_path.clone();
-        if let Some(group) = wanted.group.filter(|_| !plugin.applies_group()) {
-            blocking(move || group.give(&target)).await?;
-        }
-        Ok(publish.target_path)
+        result
     }
 
-    /// Takes all volumes of drivers away from a pod.
+    pub(super) async fn expand(&self, driver: &Driver, note: &Note, request: &ExpandVolume) -> Result<()> {
+        let _alone = self.locks.lock(note).await;
+        driver.plugin.expand(request).await?;
+        self.published.lock().entry(request.path.clone()).and_modify(|(_, size)| *size = Some(request.bytes));
+        Ok(())
+    }
+
+    /// Takes all volumes of drivers away from a pod. One that fails keeps no other.
     pub(super) async fn unpublish_all(&self, dirs: &PodDirs) -> Result<()> {
         let volumes = dirs.volumes();
-        for (path, note) in blocking(move || notes::in_pod(&volumes)).await? {
-            let volume = VolumeRef { id: note.volume_handle, ..VolumeRef::default() };
-            self.plugin(&note.driver_name)?.unpublish(&volume, &path.join("mount")).await?;
-        }
-        Ok(())
+        let noted = blocking(move || notes::in_pod(&volumes)).await?;
+        futures::future::join_all(noted.into_iter().map(|(dir, note)| self.unpublish(dir, note)))
+            .await
+            .into_iter()
+            .collect()
+    }
+
+    async fn unpublish(&self, dir: PathBuf, note: Note) -> Result<()> {
+        let target = dir.join(notes::TARGET);
+        self.published.lock().remove(&target);
+        let volume = VolumeRef { id: note.volume_handle, ..VolumeRef::default() };
+        self.plugins.get(&note.driver_name)?.plugin.unpublish(&volume, &target).await
     }
 
     /// A pod has gone: perhaps it was the last one to use a volume.
@@ -131,32 +122,53 @@ impl Drivers {
         self.gone.notify_one();
     }
 
-    /// Unstages what no pod uses: now, whenever a pod has gone, and at the latest after `every`. Does not return.
-    pub(super) async fn unstage_unused(&self, every: Duration) {
+    /// Unstages what no pod uses: now, whenever a pod has gone or a driver has come, and at the latest after `every`. A driver that hangs
+    /// holds up no other volume. Does not return.
+    pub(super) async fn unstage_unused(&self, every: Duration, attached: &Attached) {
+        let (mut busy, mut calls, mut plugins) =
+            (BTreeSet::new(), FuturesUnordered::new(), self.plugins.changes());
         loop {
-            self.unstage_unused_now().await;
-            // Running into the end of the time is the audit.
-            let _audit = tokio::time::timeout(every, self.gone.notified()).await;
+            let unused = self.unused().await.into_iter().filter(|staged| busy.insert(staged.note.clone()));
+            calls.extend(unused.map(|staged| self.try_unstage(staged)));
+            let mut audit = std::pin::pin!(tokio::time::timeout(every, self.gone.notified()));
+            loop {
+                tokio::select! {
+                    Some(note) = calls.next() => {
+                        busy.remove(&note);
+                        attached.changed();
+                    }
+                    Ok(()) = plugins.changed() => break,
+                    _ = &mut audit => break,
+                }
+            }
         }
     }
 
     /// One round of [`unstage_unused`](Self::unstage_unused).
+    #[cfg(test)]
     pub(super) async fn unstage_unused_now(&self) {
-        let (staged, used) = match (self.staged().await, self.used().await) {
-            (Ok(staged), Ok(used)) => (staged, used),
+        futures::future::join_all(self.unused().await.into_iter().map(|staged| self.try_unstage(staged)))
+            .await;
+    }
+
+    async fn unused(&self) -> Vec<Staged> {
+        match (self.staged().await, self.used().await) {
+            (Ok(staged), Ok(used)) => {
+                staged.into_iter().filter(|staged| !used.contains(&staged.note)).collect()
+            }
             (Err(error), _) | (_, Err(error)) => {
                 tracing::warn!(%error, "failed to list the volumes in use, skipping unstage");
-                return;
+                Vec::new()
             }
-        };
-        let unused = staged.into_iter().filter(|staged| !used.contains(&staged.note));
-        let unstage = async |staged: Staged| {
-            if let Err(error) = self.unstage(&staged).await {
-                let Note { driver_name, volume_handle } = &staged.note;
-                tracing::warn!(driver_name, volume_handle, %error, "failed to unstage a volume");
-            }
-        };
-        stream::iter(unused).for_each_concurrent(PARALLEL, unstage).await;
+        }
+    }
+
+    async fn try_unstage(&self, staged: Staged) -> Note {
+        if let Err(error) = self.unstage(&staged).await {
+            let Note { driver_name, volume_handle, .. } = &staged.note;
+            tracing::warn!(driver_name, volume_handle, %error, "NodeUnstageVolume failed");
+        }
+        staged.note
     }
 
     async fn staged(&self) -> Result<Vec<Staged>> {
@@ -175,16 +187,17 @@ impl Drivers {
             return Ok(());
         }
         let volume = VolumeRef { id: staged.note.volume_handle.clone(), ..VolumeRef::default() };
-        let path = staged.path();
-        self.plugin(&staged.note.driver_name)?.unstage(&volume, &path).await?;
-        let dir = staged.dir.clone();
-        blocking(move || {
-            remove(&path)?;
-            Note::remove(&dir)?;
-            remove(&dir)
-        })
-        .await
+        self.plugins.get(&staged.note.driver_name)?.plugin.unstage(&volume, &staged.path()).await?;
+        let staged = staged.clone();
+        blocking(move || forget(&staged)).await
     }
+}
+
+/// Removes the traces of a staged volume; its note stays while something is mounted there.
+fn forget(staged: &Staged) -> Result<()> {
+    remove(&staged.path())?;
+    Note::remove(&staged.dir)?;
+    remove(&staged.dir)
 }
 
 /// Removes an empty directory; one that is not empty is left, with what somebody still has there.

@@ -68,7 +68,9 @@ pub(super) fn host_path(source: &HostPathVolumeSource) -> Result<PathBuf> {
 pub(super) fn local(path: &Path, name: &str, dirs: &PodDirs, group: Option<Group>) -> Result<PathBuf> {
     match fs::metadata(path) {
         Ok(meta) if meta.is_dir() => {}
-        Ok(_) => return Err(Error::Unsupported("a local volume that is not a directory")),
+        Ok(_) => {
+            return Err(Error::Unsupported("a local volume that is neither a directory nor a block device"));
+        }
         Err(error) if error.kind() == ErrorKind::NotFound => {
             return Err(Error::Failed(format!("path {:?} does not exist", path.display())));
         }
@@ -87,7 +89,7 @@ pub(super) fn local(path: &Path, name: &str, dirs: &PodDirs, group: Option<Group
     }
 }
 
-const LOCAL: &str = "local-volume";
+pub(super) const LOCAL: &str = "local-volume";
 
 /// Whether another pod's directory names this volume.
 fn is_used_by_others(path: &Path, dirs: &PodDirs) -> bool {

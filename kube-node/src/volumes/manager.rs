@@ -14,11 +14,10 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Attached, PodDirs, attached, blocking,
-    claim::{Backing, backing, claim_name},
+    Attached, Locks, Plugins, PodDirs, blocking,
     collect::{Inputs, payload},
     dirs,
-    drivers::{Drivers, Wanted},
+    drivers::Drivers,
     host,
     local::{self, Kind},
     ownership::Group,
@@ -29,13 +28,14 @@ use super::{
 use crate::{
     Clock, Error, Result,
     config::{Config, Files},
+    events::Level,
     objects::Objects,
     pod::{
         fields::FieldContext,
         security::has_own_users,
         spec::{pod_ref, spec_of},
     },
-    seam::{IdRange, StoragePlugin},
+    seam::IdRange,
 };
 
 /// A mounted volume.
@@ -60,20 +60,52 @@ pub(crate) enum Writer {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Mounted {
     pub(crate) volumes: BTreeMap<String, HostVolume>,
-    /// When some content should be renewed (tokens).
+    /// The raw block volumes.
+    pub(crate) devices: BTreeMap<String, HostVolume>,
+    /// Events for the pod.
+    pub(crate) notices: Vec<Notice>,
+    /// When some content should be renewed (tokens), or a CSI volume looked at again.
     pub(crate) renew: Option<Timestamp>,
     /// The IDs of the pod's user namespace, if it has one.
     pub(crate) users: Option<IdRange>,
 }
 
+/// An event: its type, reason and message.
+pub(crate) type Notice = (Level, &'static str, String);
+
+/// One volume, as it adds to [`Mounted`].
+pub(super) struct Made {
+    pub(super) volume: HostVolume,
+    pub(super) is_block: bool,
+    pub(super) renew: Option<Timestamp>,
+    pub(super) notices: Vec<Notice>,
+}
+
+impl Made {
+    pub(super) fn at(path: PathBuf, writer: Writer) -> Self {
+        Self { volume: HostVolume { path, writer }, is_block: false, renew: None, notices: Vec::new() }
+    }
+}
+
+impl Mounted {
+    fn add(&mut self, name: &str, made: Made) {
+        let kind = if made.is_block { &mut self.devices } else { &mut self.volumes };
+        kind.insert(name.to_owned(), made.volume);
+        self.renew = self.renew.into_iter().chain(made.renew).min();
+        self.notices.extend(made.notices);
+    }
+}
+
 /// Makes volumes. All methods are idempotent, so mounting again brings content up to date.
 pub(crate) struct VolumeManager {
-    client: Client,
-    config: Arc<Config>,
-    clock: Clock,
-    sources: Sources,
+    pub(super) client: Client,
+    pub(super) config: Arc<Config>,
+    pub(super) clock: Clock,
+    pub(super) sources: Sources,
     pub(super) drivers: Drivers,
-    attached: Attached,
+    pub(super) attached: Attached,
+    /// A device is formatted once.
+    pub(super) devices: Locks<PathBuf>,
     /// Whether the kubelet's directory is closed to other users of the machine.
     closed: OnceCell<()>,
 }
@@ -88,12 +120,21 @@ impl VolumeManager {
         config: Arc<Config>,
         clock: Clock,
         objects: Objects,
-        plugins: Vec<Arc<dyn StoragePlugin>>,
+        plugins: Plugins,
     ) -> Self {
         let sources = Sources::new(client.clone(), clock, objects);
         let drivers = Drivers::new(plugins, config.root_dir.clone());
         let attached = Attached::default();
-        Self { client, config, clock, sources, drivers, attached, closed: OnceCell::new() }
+        Self {
+            client,
+            config,
+            clock,
+            sources,
+            drivers,
+            attached,
+            devices: Locks::default(),
+            closed: OnceCell::new(),
+        }
     }
 
     /// Waits for volumes that have to be attached until these are.
@@ -133,10 +174,11 @@ impl VolumeManager {
         let (inputs, renew) = self.sources.inputs(pod, volumes, fields).await?;
         let mut mounted = Mounted { renew, users, ..Mounted::default() };
         // The runtime mounts images.
-        for volume in volumes.iter().filter(|volume| volume.image.is_none()) {
-            let failed = |e| super::sources::setup_failed(volume, &e);
-            let host = self.mount_one(pod, volume, &dirs, &inputs, users).await.map_err(failed)?;
-            mounted.volumes.insert(volume.name.clone(), host);
+        let volumes: Vec<_> = volumes.iter().filter(|volume| volume.image.is_none()).collect();
+        // Side by side, so that a driver that hangs or fails keeps no token from being renewed.
+        let all = volumes.iter().map(|volume| self.mount_one(pod, volume, &dirs, &inputs, users));
+        for (made, volume) in futures::future::join_all(all).await.into_iter().zip(volumes) {
+            mounted.add(&volume.name, made.map_err(|error| super::sources::setup_failed(volume, &error))?);
         }
         Ok(mounted)
     }
@@ -148,7 +190,7 @@ impl VolumeManager {
         dirs: &PodDirs,
         inputs: &Inputs,
         users: Option<IdRange>,
-    ) -> Result<HostVolume> {
+    ) -> Result<Made> {
         let group = Group::of(pod).map(|group| group.id);
         let shift = users::shift_in_memory(users);
         let shifted = |id: Option<u32>| shift.map_or(id, |range| range.on_host(id?));
@@ -161,56 +203,20 @@ impl VolumeManager {
             let (path, now) = (dirs.volume(kind.name(), &volume.name), self.clock.now());
             let target = path.clone();
             blocking(move || local::files(&target, kind, &files, group, now)).await?;
-            return Ok(HostVolume { path, writer: Writer::Agent });
+            return Ok(Made::at(path, Writer::Agent));
         }
         if let Some(source) = &volume.empty_dir {
             let path = dirs.volume("empty-dir", &volume.name);
             let (target, medium) = (path.clone(), local::medium(source, pod, &inputs.fields)?);
             let group = if medium.is_some() { shifted(group) } else { group };
             blocking(move || local::empty_dir(&target, medium.as_ref(), group)).await?;
-            return Ok(HostVolume { path, writer: Writer::Containers });
+            return Ok(Made::at(path, Writer::Containers));
         }
         if let Some(source) = volume.host_path.clone() {
             let path = blocking(move || host::host_path(&source)).await?;
-            return Ok(HostVolume { path, writer: Writer::Containers });
+            return Ok(Made::at(path, Writer::Containers));
         }
-        if let Some((name, read_only)) = claim_name(pod, volume) {
-            let path = self.claim(pod, volume, &name, read_only, dirs).await?;
-            let writer = if read_only { Writer::Nobody } else { Writer::Containers };
-            return Ok(HostVolume { path, writer });
-        }
-        Err(Error::Unsupported("this kind of volume"))
-    }
-
-    async fn claim(
-        &self,
-        pod: &Pod,
-        volume: &Volume,
-        name: &str,
-        read_only: bool,
-        dirs: &PodDirs,
-    ) -> Result<PathBuf> {
-        let backing = backing(&self.client, pod, name, volume.ephemeral.is_some()).await?;
-        // What a container has changed since it was started is its own.
-        let started = dirs.containers();
-        let is_new = blocking(move || Ok(!started.exists())).await?;
-        let group = Group::of(pod).filter(|_| is_new && !read_only);
-        match backing {
-            Backing::HostPath(source) => blocking(move || host::host_path(&source)).await,
-            Backing::Local(path) => {
-                let (dirs, name) = (dirs.clone(), volume.name.clone());
-                blocking(move || host::local(&path, &name, &dirs, group)).await
-            }
-            Backing::Driver(source, mount_flags) => {
-                let (source, parent) = (*source, dirs.volume("csi", &volume.name));
-                let fs_group = Group::of(pod).map(|group| i64::from(group.id));
-                let waits = is_new && attached::is_needed(&self.client, &source.driver).await?;
-                let (attached, pod) = (waits.then(|| self.attached.clone()), pod_ref(pod));
-                let wanted =
-                    Wanted { source, mount_flags, parent, read_only, pod, fs_group, group, attached };
-                self.drivers.publish(wanted).await
-            }
-        }
+        Box::pin(self.backed(pod, volume, dirs)).await
     }
 
     /// Takes all volumes of a pod away, and its directory with them.
@@ -235,6 +241,6 @@ impl VolumeManager {
         if self.config.files == Files::Skip {
             return;
         }
-        shutdown.run_until_cancelled(self.drivers.unstage_unused(every)).await;
+        shutdown.run_until_cancelled(self.drivers.unstage_unused(every, &self.attached)).await;
     }
 }

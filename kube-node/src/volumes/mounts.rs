@@ -19,7 +19,7 @@ use crate::{
         expand::expand,
         spec::{host_network, spec_of},
     },
-    seam::{ImageMount, Mount, MountPropagation},
+    seam::{Device, ImageMount, Mount, MountPropagation},
 };
 
 /// All mounts of an instance of a container, with `/etc/hosts` and the file for its termination message; makes those files. Blocking.
@@ -67,6 +67,25 @@ pub(crate) fn container_mounts(
     }
     places::make_all(mounted.volumes.values(), &mounts);
     Ok(mounts)
+}
+
+/// The raw block volumes of a container.
+pub(crate) fn container_devices(container: &Container, mounted: &Mounted) -> Result<Vec<Device>> {
+    let device = |wanted: &k8s_openapi::api::core::v1::VolumeDevice| {
+        let volume = mounted.devices.get(&wanted.name).ok_or_else(|| {
+            Error::Invalid(format!(
+                "cannot find volume {:?} to pass into container {:?}",
+                wanted.name, container.name
+            ))
+        })?;
+        let permissions = if volume.writer == Writer::Containers { "mrw" } else { "r" }.to_owned();
+        Ok(Device {
+            host_path: volume.path.clone(),
+            container_path: wanted.device_path.clone().into(),
+            permissions,
+        })
+    };
+    container.volume_devices.iter().flatten().map(device).collect()
 }
 
 /// The image that a volume of the pod is, if it is one.

@@ -15,6 +15,8 @@ use crate::{Error, Result};
 
 /// Upstream's name for such a note.
 const FILE: &str = "vol_data.json";
+/// The target path of a volume, beside a pod's note.
+pub(super) const TARGET: &str = "mount";
 
 /// Which volume of which driver; with upstream's field names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -22,6 +24,9 @@ const FILE: &str = "vol_data.json";
 pub(super) struct Note {
     pub(super) driver_name: String,
     pub(super) volume_handle: String,
+    /// `Ephemeral` for an inline volume, which is neither attached nor staged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    volume_lifecycle_mode: Option<String>,
 }
 
 /// A staged volume.
@@ -40,9 +45,12 @@ impl Staged {
 
 /// Where a volume is staged. The handle may hold anything, hence its digest, as upstream.
 pub(super) fn staging_path(root: &Path, note: &Note) -> PathBuf {
-    let hash = Sha256::digest(note.volume_handle.as_bytes());
-    let name = hash.iter().fold(String::new(), |text, byte| text + &format!("{byte:02x}"));
-    staging_root(root).join(&note.driver_name).join(name).join("globalmount")
+    staging_root(root).join(&note.driver_name).join(digest(&note.volume_handle)).join("globalmount")
+}
+
+/// SHA-256 in hexadecimal.
+pub(super) fn digest(text: &str) -> String {
+    Sha256::digest(text).iter().fold(String::new(), |text, byte| text + &format!("{byte:02x}"))
 }
 
 fn staging_root(root: &Path) -> PathBuf {
@@ -50,6 +58,11 @@ fn staging_root(root: &Path) -> PathBuf {
 }
 
 impl Note {
+    pub(super) fn new(driver: &str, handle: &str, is_inline: bool) -> Self {
+        let volume_lifecycle_mode = is_inline.then(|| "Ephemeral".to_owned());
+        Self { driver_name: driver.to_owned(), volume_handle: handle.to_owned(), volume_lifecycle_mode }
+    }
+
     /// What a node's status calls the volume.
     pub(super) fn unique_name(&self) -> String {
         format!("kubernetes.io/csi/{}^{}", self.driver_name, self.volume_handle)
@@ -107,13 +120,19 @@ pub(super) fn in_pod(volumes: &Path) -> Result<Vec<(PathBuf, Note)>> {
     Ok(found)
 }
 
-/// What all pods together use.
+/// The volumes of drivers in all pods.
+pub(super) fn in_pods(root: &Path) -> Result<Vec<(PathBuf, Note)>> {
+    let pods = entries(&root.join("pods"))?.into_iter().map(|pod| in_pod(&pod.join("volumes")));
+    Ok(pods.collect::<Result<Vec<_>>>()?.concat())
+}
+
+/// The persistent volumes that all pods together use.
 pub(super) fn used(root: &Path) -> Result<BTreeSet<Note>> {
-    let mut found = BTreeSet::new();
-    for pod in entries(&root.join("pods"))? {
-        found.extend(in_pod(&pod.join("volumes"))?.into_iter().map(|(_, note)| note));
-    }
-    Ok(found)
+    Ok(in_pods(root)?
+        .into_iter()
+        .map(|(_, note)| note)
+        .filter(|note| note.volume_lifecycle_mode.is_none())
+        .collect())
 }
 
 /// The volumes that have to stay attached, as a node's status names them: those that pods use or that are staged.
@@ -141,8 +160,7 @@ mod tests {
     #[test]
     fn what_is_used_or_staged_has_to_stay_attached() {
         let root = tempfile::tempdir().unwrap();
-        let note =
-            |handle: &str| Note { driver_name: "disk.example.com".into(), volume_handle: handle.into() };
+        let note = |handle: &str| Note::new("disk.example.com", handle, false);
         assert_eq!(in_use(root.path()).unwrap(), [""; 0]);
         let of_pod = root.path().join("pods/uid/volumes/kubernetes.io~csi/data");
         note("2").write(&of_pod).unwrap();

@@ -54,7 +54,11 @@ impl VolumeFolders {
         .await
     }
 
-    fn path(&self, name: &str) -> Result<PathBuf> {
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    pub(super) fn path(&self, name: &str) -> Result<PathBuf> {
         let mut parts = Path::new(name).components();
         let is_one =
             matches!(parts.next(), Some(Component::Normal(part)) if part == name) && parts.next().is_none();

@@ -8,7 +8,7 @@ use kube::Client;
 
 use super::{
     collect::{Inputs, payload, volume_references},
-    token::Tokens,
+    token::{Token, Tokens},
 };
 use crate::{
     Clock, Error, Result,
@@ -19,7 +19,7 @@ use crate::{
 /// Asks the API server for what volumes are made from.
 pub(super) struct Sources {
     objects: Objects,
-    tokens: Tokens,
+    pub(super) tokens: Tokens,
 }
 
 impl Sources {
@@ -79,7 +79,12 @@ impl Sources {
                         volume.name
                     ))
                 };
-                let (token, renew) = self.tokens.get(pod, source).await.map_err(failed)?;
+                let token = self.tokens.token(
+                    pod,
+                    source.audience.as_deref().unwrap_or_default(),
+                    source.expiration_seconds,
+                );
+                let Token { text: token, renew, .. } = token.await.map_err(failed)?;
                 earliest = Some(earliest.map_or(renew, |r| r.min(renew)));
                 inputs.tokens.insert((volume.name.clone(), source.path.clone()), token);
             }
@@ -95,5 +100,9 @@ impl Sources {
 
 /// The error of a volume, as upstream's `FailedMount` event has it.
 pub(super) fn setup_failed(volume: &Volume, error: &Error) -> Error {
-    Error::Failed(format!("MountVolume.SetUp failed for volume {:?} : {error}", volume.name))
+    Error::Failed(match error.to_string() {
+        // A driver's error names its step already.
+        text if text.starts_with("MountVolume.") => text,
+        text => format!("MountVolume.SetUp failed for volume {:?} : {text}", volume.name),
+    })
 }

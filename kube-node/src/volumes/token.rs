@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::{
     authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec},
-    core::v1::{Pod, ServiceAccount, ServiceAccountTokenProjection},
+    core::v1::{Pod, ServiceAccount},
 };
 use kube::{Api, Client, api::PostParams};
 use parking_lot::Mutex;
@@ -21,11 +21,19 @@ const OLDEST: SignedDuration = SignedDuration::from_hours(24);
 /// Pod uid, audience, lifetime.
 type Key = (String, String, i64);
 
+#[derive(Clone)]
+pub(super) struct Token {
+    pub(super) text: String,
+    pub(super) expires: Timestamp,
+    /// When it should be asked for again.
+    pub(super) renew: Timestamp,
+}
+
 /// Hands out tokens, asking the API server only when the one at hand gets old.
 pub(super) struct Tokens {
     client: Client,
     clock: Clock,
-    known: Mutex<HashMap<Key, (String, Timestamp)>>,
+    known: Mutex<HashMap<Key, Token>>,
 }
 
 impl Tokens {
@@ -33,24 +41,21 @@ impl Tokens {
         Self { client, clock, known: Mutex::default() }
     }
 
-    /// A token, and when it should be asked for again.
-    pub(super) async fn get(
-        &self,
-        pod: &Pod,
-        source: &ServiceAccountTokenProjection,
-    ) -> Result<(String, Timestamp)> {
-        let uid = pod.metadata.uid.clone().unwrap_or_default();
-        let life = source.expiration_seconds.unwrap_or(DEFAULT_LIFE);
-        let key = (uid, source.audience.clone().unwrap_or_default(), life);
-        let now = self.clock.now();
-        if let Some(known) = self.known.lock().get(&key).filter(|(_, renew)| *renew > now).cloned() {
+    /// A token of the pod's service account that lasts so many seconds.
+    pub(super) async fn token(&self, pod: &Pod, audience: &str, life: Option<i64>) -> Result<Token> {
+        let (uid, life) = (pod.metadata.uid.clone().unwrap_or_default(), life.unwrap_or(DEFAULT_LIFE));
+        let (key, now) = ((uid, audience.to_owned(), life), self.clock.now());
+        if let Some(known) = self.known.lock().get(&key).filter(|known| known.renew > now).cloned() {
             return Ok(known);
         }
-        let (token, expires) = self.request(pod, &key.1, life).await?;
-        let left = expires.duration_since(now);
-        let renew = now + left.min(OLDEST).mul_f64(RENEW_AFTER);
-        self.known.lock().insert(key, (token.clone(), renew));
-        Ok((token, renew))
+        let (text, expires) = self.request(pod, audience, life).await?;
+        let token = Token {
+            text,
+            expires,
+            renew: now + expires.duration_since(now).min(OLDEST).mul_f64(RENEW_AFTER),
+        };
+        self.known.lock().insert(key, token.clone());
+        Ok(token)
     }
 
     async fn request(&self, pod: &Pod, audience: &str, life: i64) -> Result<(String, Timestamp)> {

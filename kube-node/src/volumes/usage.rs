@@ -2,20 +2,35 @@
 
 use std::path::{Path, PathBuf};
 
-use super::PodDirs;
+use super::{Plugins, PodDirs, blocking, notes};
+use crate::seam::{VolumeRef, VolumeStats};
 
-/// Where the volumes of a pod are that have a place in its directory, by name.
+/// How long a driver may take to measure a volume.
+const PATIENCE: std::time::Duration = std::time::Duration::from_secs(5);
+/// Kinds of volumes whose files the kubelet does not count: drivers measure theirs, and an export is too far away.
+const UNCOUNTED: [&str; 2] = ["kubernetes.io~csi", "kubernetes.io~nfs"];
+
+/// Where the volumes of a pod are whose files are counted, by name.
 pub(crate) fn places(dirs: &PodDirs) -> Vec<(String, PathBuf)> {
     let inside = |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten();
-    let of_kind = |kind: std::fs::DirEntry| {
-        let is_drivers = kind.file_name() == "kubernetes.io~csi";
-        let volumes = inside(&kind.path()).filter_map(move |volume| {
-            let path = if is_drivers { volume.path().join("mount") } else { volume.path() };
-            Some((volume.file_name().into_string().ok()?, path))
-        });
-        volumes.collect::<Vec<_>>()
+    let kinds =
+        inside(&dirs.volumes()).filter(|kind| !UNCOUNTED.iter().any(|name| kind.file_name() == *name));
+    let volumes = kinds.flat_map(|kind| inside(&kind.path()));
+    let named = volumes.filter_map(|volume| Some((volume.file_name().into_string().ok()?, volume.path())));
+    named.filter(|(name, _)| !name.starts_with('.')).collect()
+}
+
+/// What drivers say about a pod's volumes, by name. One that fails or is slow is left out.
+pub(crate) async fn of_drivers(plugins: &Plugins, dirs: &PodDirs) -> Vec<(String, VolumeStats)> {
+    let volumes = dirs.volumes();
+    let noted = blocking(move || notes::in_pod(&volumes)).await.unwrap_or_default();
+    let ask = |(dir, note): (PathBuf, notes::Note)| async move {
+        let (driver, target) = (plugins.get(&note.driver_name).ok()?, dir.join(notes::TARGET));
+        let volume = VolumeRef { id: note.volume_handle, ..VolumeRef::default() };
+        let stats = tokio::time::timeout(PATIENCE, driver.plugin.stats(&volume, &target)).await.ok()?.ok()?;
+        Some((dir.file_name()?.to_str()?.to_owned(), stats))
     };
-    inside(&dirs.volumes()).flat_map(of_kind).filter(|(name, _)| !name.starts_with('.')).collect()
+    futures::future::join_all(noted.into_iter().map(ask)).await.into_iter().flatten().collect()
 }
 
 #[cfg(test)]
@@ -38,9 +53,8 @@ mod tests {
         symlink(&folder, dirs.volume("local-volume", "disk")).unwrap();
         let mut found = places(&dirs);
         found.sort();
-        let paths = ["data", "disk", "scratch"].map(|name| found.iter().find(|one| one.0 == name).unwrap());
-        assert_eq!(paths[0].1, dirs.volume("csi", "data").join("mount"));
-        assert_eq!(content(&paths[1].1).unwrap().files, 1, "a link of the agent's leads to the volume");
-        assert_eq!(paths[2].1, dirs.volume("empty-dir", "scratch"));
+        let [(_, disk), (_, scratch)] = found.try_into().expect("a driver's volume is not among them");
+        assert_eq!(content(&disk).unwrap().files, 1, "a link of the kubelet's leads to the volume");
+        assert_eq!(scratch, dirs.volume("empty-dir", "scratch"));
     }
 }

@@ -137,7 +137,11 @@ pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
     match action {
         Action::Mount => Outcome::Mounted(mount(&subject).await),
         Action::Unmount | Action::Forget => {
-            Outcome::Unmounted(subject.context.volumes.unmount(&pod_ref(&subject.pod).uid).await)
+            let unmounted = subject.context.volumes.unmount(&pod_ref(&subject.pod).uid).await;
+            let tell = |error: &Error| {
+                subject.warn("FailedUnMount", format!("UnmountVolume.TearDown failed: {error}"))
+            };
+            Outcome::Unmounted(unmounted.inspect_err(tell))
         }
         Action::RunSandbox { attempt } => Outcome::Made(run_sandbox(&subject, attempt).await),
         Action::StopSandbox(id) => {
@@ -180,10 +184,11 @@ async fn mount(subject: &Subject) -> Result<Mounted> {
         Ok(()) => subject.context.volumes.mount(&subject.pod, fields).await,
         Err(error) => Err(error),
     };
-    if let Err(error) = &mounted {
-        subject.warn("FailedMount", error.to_string());
+    let mut mounted = mounted.inspect_err(|error| subject.warn("FailedMount", error.to_string()))?;
+    for (level, reason, message) in std::mem::take(&mut mounted.notices) {
+        subject.context.events.pod(&subject.pod, None, level, reason, message);
     }
-    mounted
+    Ok(mounted)
 }
 
 async fn run_sandbox(subject: &Subject, attempt: u32) -> Result<()> {

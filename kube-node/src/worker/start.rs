@@ -17,7 +17,7 @@ use crate::pod::mirror::is_static;
 use crate::pod::security::SeccompRules;
 use crate::pod::spec::{PodContainer, pod_ref};
 use crate::seam::{ContainerConfig, ContainerId, ImageStatus, Mount};
-use crate::volumes::{PodDirs, blocking, container_mounts};
+use crate::volumes::{PodDirs, blocking, container_devices, container_mounts};
 use crate::{Error, env};
 
 /// Why a container was not started.
@@ -128,6 +128,7 @@ async fn configure(
     let inputs = ContainerInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp };
     let mut config = container_config(&subject.pod, container, inputs)?;
     if subject.context.config.files == Files::Write {
+        config.devices = container_devices(&container.spec, &subject.mounted)?;
         let node = Arc::clone(&subject.context.config);
         config.linux.resources.unified = blocking(move || Ok(resources::unified(&node))).await?;
     }

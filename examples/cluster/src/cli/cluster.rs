@@ -27,6 +27,7 @@ mod server;
 mod service;
 mod settings;
 mod statics;
+mod storage;
 mod store;
 mod summary;
 

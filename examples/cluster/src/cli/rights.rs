@@ -65,6 +65,8 @@ pub async fn grant_provisioner(admin: &Client) -> Result<(), Failure> {
         rule(&write, "", &["persistentvolumes"]),
         rule(&write[2..], "", &["persistentvolumeclaims", "persistentvolumeclaims/status"]),
         rule(&["get", "list", "watch"], "", &["nodes", "pods"]),
+        // Without `get` and `create` that opens no shell.
+        rule(&["update", "delete"], "", &["nodes/proxy"]),
         rule(&["get", "list", "watch"], "storage.k8s.io", &["storageclasses"]),
         rule(&["create", "patch", "update"], "", &["events"]),
     ];

@@ -47,6 +47,8 @@ const NODE: &[Rule] = &[
     (FOLLOW, "", "services", Which::Any),
     (READ, "node.k8s.io", "runtimeclasses", Which::Any),
     // What a stock kubelet does not start without, or judges its own callers by.
+    (&["patch"], "", "persistentvolumeclaims/status", Which::Named),
+    (&["get"], "storage.k8s.io", "volumeattachments", Which::Named),
     (READ, "storage.k8s.io", "csidrivers", Which::Any),
     (CREATE, "storage.k8s.io", "csinodes", Which::Any),
     (&["get", "patch", "update"], "storage.k8s.io", "csinodes", Which::Own),

@@ -198,7 +198,7 @@ async fn security_48_a_runtime_that_knows_no_isolation_runs_no_pod_that_asks_for
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_for_another_system_is_rejected_and_a_block_device_refused() {
+async fn a_pod_for_another_system_is_rejected() {
     let cluster = Cluster::new();
     cluster.start();
     for os in ["linux", "windows"] {
@@ -207,11 +207,6 @@ async fn a_pod_for_another_system_is_rejected_and_a_block_device_refused() {
     let mut labelled = pod_with("labelled", json!({}));
     labelled["metadata"]["labels"] = json!({"kubernetes.io/os": "windows"});
     cluster.api.put("pods", labelled);
-    let devices = json!([{"name": "d", "devicePath": "/dev/d"}]);
-    cluster.api.put(
-        "pods",
-        pod("block", "Always", json!([{"name": "c", "image": "web", "volumeDevices": devices}])),
-    );
     cluster.until("linux", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     for (name, reason) in
         [("windows", "PodOSNotSupported"), ("labelled", "PodOSSelectorNodeLabelDoesNotMatch")]
@@ -221,11 +216,6 @@ async fn a_pod_for_another_system_is_rejected_and_a_block_device_refused() {
             reason
         );
     }
-    cluster
-        .until("block", "refused", |p| {
-            p["status"].to_string().contains("raw block volumes are not supported")
-        })
-        .await;
     assert_eq!(cluster.containers().await.len(), 1);
 }
 

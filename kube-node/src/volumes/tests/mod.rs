@@ -1,5 +1,6 @@
 //! Volumes of pods over a small API and a driver whose volumes are folders.
 
+mod csi;
 mod files;
 mod group;
 mod kinds;
@@ -48,7 +49,7 @@ impl Node {
         let config = Config { root_dir: self.root(), ..Config::default() };
         let client = self.api.client();
         let objects = Objects::new(client.clone(), "n1", CancellationToken::new());
-        VolumeManager::new(client, Arc::new(config), self.clock, objects, plugins)
+        VolumeManager::new(client, Arc::new(config), self.clock, objects, super::Plugins::new(plugins))
     }
 
     fn root(&self) -> PathBuf {

@@ -31,7 +31,7 @@ impl Node {
     }
 }
 
-fn claiming(name: &str, claim: &str) -> Pod {
+pub(super) fn claiming(name: &str, claim: &str) -> Pod {
     pod(name, json!([{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]))
 }
 
@@ -45,7 +45,7 @@ async fn claims_lead_to_their_volumes() {
     std::fs::create_dir(&disk).unwrap();
     node.claim("local", json!({"local": {"path": disk}}));
     node.claim("gone", json!({"local": {"path": "/no/such"}}));
-    node.claim("odd", json!({"nfs": {"server": "x", "path": "/"}}));
+    node.claim("odd", json!({"iscsi": {"iqn": "x", "lun": 0, "targetPortal": "x"}}));
     node.csi_claim("strange", "v");
     node.put(
         "persistentvolumeclaims",

@@ -34,6 +34,7 @@ pub(super) async fn clean(flags: &Flags) -> Result<(), Failure> {
         return Ok(());
     }
     unmount(&dir)?;
+    super::storage::local(flags).detach_all().await?;
     super::host::clean(flags).await?;
     Router::new(mesh::config(flags, ""))?.cleanup().await?;
     pod_network(&flags.data_dir, &[flags.cluster_cidr])?.cleanup().await?;

@@ -1,3 +1,4 @@
+mod csi_driver;
 mod envtest;
 mod image;
 
@@ -48,6 +49,8 @@ enum Machines {
     Doctor(Box<Flags>),
     /// Fill a KUBEBUILDER_ASSETS folder with etcd, kube-apiserver and the kubectl on PATH, for controller-runtime's envtest.
     Envtest(envtest::Envtest),
+    /// Serve directories and sized images on this machine as a CSI driver, for any kubelet.
+    CsiDriver(csi_driver::CsiDriver),
 }
 
 /// Flags of `cluster join`. What this machine has been told once it needs not be told again.
@@ -128,6 +131,7 @@ impl Command {
                 let interrupted = || Err("interrupted: see `systemctl status cluster` for its state".into());
                 shutdown.run_until_cancelled(command.run()).await.unwrap_or_else(interrupted)
             }
+            Some(Machines::CsiDriver(driver)) => driver.run(shutdown).await,
             Some(Machines::Envtest(command)) => command.run(),
             Some(Machines::Doctor(flags)) => super::doctor::run(*flags).await,
         }

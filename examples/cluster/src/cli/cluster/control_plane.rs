@@ -167,13 +167,13 @@ async fn controllers(
         cluster_cidr: flags.cluster_cidr.to_string(),
         ..kube_ctrl::Config::default()
     };
-    make_class(&control_plane.admin()).await?;
+    super::storage::make_classes(&control_plane.admin()).await?;
     let (signer, counted, mut metrics) =
         (identities::signer(&control_plane.pki)?, kube_ctrl::Metrics::default(), Registry::default());
     counted.register(&mut metrics);
     let change = |manager| {
-        let manager =
-            with_volumes(flags, with_addresses(flags.load_balancer_cidr, manager)).counting(counted);
+        let manager = super::storage::with_own(flags, with_addresses(flags.load_balancer_cidr, manager))
+            .counting(counted);
         reports::serve(("kube-controller-manager", 10257), manager.ready(), metrics, control_plane, parts);
         signer.into_iter().fold(manager, ControllerManager::signing)
     };
@@ -182,43 +182,12 @@ async fn controllers(
     Ok(())
 }
 
-/// Makes the storage class of the machines' folders.
-pub(super) async fn make_class(admin: &Client) -> Result<(), Failure> {
-    let classes = objects::all::<StorageClass>(admin);
-    let known = classes.list(&ListParams::default()).await?.items;
-    objects::create(&classes, volumes::class(!objects::has_default(&known, volumes::DEFAULT))).await?;
-    let ours = known.iter().filter(|class| class.data["provisioner"] == PROVISIONER);
-    // Those of earlier versions name no nodes.
-    for class in ours.filter(|class| class.data["allowedTopologies"].is_null()) {
-        let patch = Patch::Merge(json!({"allowedTopologies": volumes::topologies()}));
-        classes.patch(&class.name_any(), &PatchParams::default(), &patch).await?;
-    }
-    Ok(())
-}
-
-/// Adds what a cluster without a cloud needs once: addresses as load balancers, and certificates for the kubelets of machines that join.
+/// Adds what a cluster without a cloud needs once: addresses as load balancers, and certificates and volumes for the kubelets of machines that join.
 pub(super) fn with_addresses(range: IpNet, manager: ControllerManager) -> ControllerManager {
     let manager = manager.with_account("service-controller", move |informers| {
         ServiceController::new(informers, Arc::new(LocalBalancers::new(informers.get(), range)))
     });
-    manager.with_account(join::APPROVER, ServingApprover::new)
-}
-
-/// Adds folders of this machine as volumes.
-pub(super) fn with_volumes(flags: &Flags, manager: ControllerManager) -> ControllerManager {
-    let simulated: Arc<dyn Folders> = Arc::new(MemoryFolders::default());
-    let folders: Arc<dyn Folders> = match flags.runtime() {
-        Runtime::Fake => simulated.clone(),
-        _ => Arc::new(LocalFolders(VolumeFolders::new(flags.data_dir.join("volumes")))),
-    };
-    let others: Vec<String> = (0..flags.nodes).map(|n| format!("fake-{n}")).collect();
-    manager
-        .with_account(rights::PROVISIONER, move |informers| {
-            LocalPathProvisioner::new(informers, [machine::host_name()], folders)
-        })
-        .with_account(rights::PROVISIONER, move |informers| {
-            LocalPathProvisioner::new(informers, others, simulated)
-        })
+    super::storage::with_workers(manager.with_account(join::APPROVER, ServingApprover::new))
 }
 
 async fn scheduler(

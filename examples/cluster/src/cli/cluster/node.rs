@@ -203,7 +203,8 @@ pub(super) async fn run_agent(
 ) -> Result<(), Failure> {
     let client = control_plane.client(&format!("system:node:{}", config.node_name), &["system:nodes"]);
     let (name, is_served) = (config.node_name.clone(), config.kubelet_port > 0);
-    let mut agent = Agent::new(client, runtime, Vec::new(), Clock::system(), config)?;
+    let mut agent = Agent::new(client, runtime, Vec::new(), Clock::system(), config)?
+        .with_local_volumes(super::storage::local(flags));
     if !flags.static_pods {
         agent = hosted::show(agent, flags)?;
     }

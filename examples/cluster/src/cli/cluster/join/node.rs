@@ -15,7 +15,7 @@ use super::servers::Servers;
 use crate::cli::Failure;
 use crate::cli::cluster::control_plane::until;
 use crate::cli::cluster::node::{Clients, agent_config, around};
-use crate::cli::cluster::{Parts, Runtime, dns, host};
+use crate::cli::cluster::{Parts, Runtime, dns, host, storage};
 use crate::cli::node_role::serve_kubelet_as;
 use crate::cli::progress::Progress;
 
@@ -47,13 +47,14 @@ pub(super) async fn start(
     }
     config.credential_providers = flags.images.credential_providers()?;
     host::configure(&mut config, &flags)?;
+    config.labels.extend(storage::worker_labels());
     config.cluster_dns.clone_from(&joined.settings.dns);
     config.cluster_domain.clone_from(&joined.settings.domain);
     if flags.runtime() == Runtime::Fake {
         config.files = Files::Skip;
     }
     let agent = Agent::new(client.clone(), runtime, Vec::new(), Clock::system(), config)?;
-    let agent = host::with_graceful_shutdown(agent, &flags);
+    let agent = host::with_graceful_shutdown(agent.with_local_volumes(storage::local(&flags)), &flags);
     serve(joined, dir, &agent, client, parts).await?;
     let (ready, shutdown) = (agent.ready(), parts.shutdown.clone());
     parts.spawn("kubelet", async move {

@@ -17,7 +17,7 @@ use super::metrics;
 use crate::cli::cluster::control_plane::{self, ControlPlane, until};
 use crate::cli::cluster::group::{LABEL, Seat};
 use crate::cli::cluster::server::Server;
-use crate::cli::cluster::{Flags, Parts, join, objects};
+use crate::cli::cluster::{Flags, Parts, join, objects, storage};
 use crate::cli::{Failure, reach};
 
 const LEASE: &str = "cluster";
@@ -30,8 +30,8 @@ pub(super) async fn start(
     parts: &mut Parts,
 ) -> Result<(), Failure> {
     let (api, admin) = (control_plane.api.clone(), control_plane.admin());
-    control_plane::make_class(&admin).await?;
-    let volumes = control_plane::with_volumes(flags, manager(&api));
+    storage::make_classes(&admin).await?;
+    let volumes = storage::with_own(flags, manager(&api));
     let ready = volumes.ready();
     parts.spawn("volumes", volumes.run(parts.shutdown.clone()));
     let measurements = metrics::listen(flags, control_plane, parts).await?;

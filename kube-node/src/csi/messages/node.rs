@@ -1,0 +1,94 @@
+//! Messages of the `Node` service.
+
+use prost::Message;
+
+use super::{CapacityRange, Map, Topology, VolumeCapability};
+
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::csi) struct Stage {
+    #[prost(string, tag = "1")]
+    pub(in crate::csi) volume_id: String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub(in crate::csi) publish_context: Map,
+    #[prost(string, tag = "3")]
+    pub(in crate::csi) staging_target_path: String,
+    #[prost(message, optional, tag = "4")]
+    pub(in crate::csi) capability: Option<VolumeCapability>,
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub(in crate::csi) secrets: Map,
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub(in crate::csi) volume_context: Map,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::csi) struct Publish {
+    #[prost(string, tag = "1")]
+    pub(in crate::csi) volume_id: String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub(in crate::csi) publish_context: Map,
+    #[prost(string, tag = "3")]
+    pub(in crate::csi) staging_target_path: String,
+    #[prost(string, tag = "4")]
+    pub(in crate::csi) target_path: String,
+    #[prost(message, optional, tag = "5")]
+    pub(in crate::csi) capability: Option<VolumeCapability>,
+    #[prost(bool, tag = "6")]
+    pub(in crate::csi) readonly: bool,
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub(in crate::csi) secrets: Map,
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub(in crate::csi) volume_context: Map,
+}
+
+/// The request of `NodeUnstageVolume`, `NodeUnpublishVolume` and `NodeGetVolumeStats`.
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::csi) struct VolumeAt {
+    #[prost(string, tag = "1")]
+    pub(in crate::csi) volume_id: String,
+    #[prost(string, tag = "2")]
+    pub(in crate::csi) path: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::csi) struct Stats {
+    #[prost(message, repeated, tag = "1")]
+    pub(in crate::csi) usage: Vec<Usage>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::csi) struct Usage {
+    #[prost(int64, tag = "1")]
+    pub(in crate::csi) available: i64,
+    #[prost(int64, tag = "2")]
+    pub(in crate::csi) total: i64,
+    #[prost(int64, tag = "3")]
+    pub(in crate::csi) used: i64,
+    #[prost(int32, tag = "4")]
+    pub(in crate::csi) unit: i32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::csi) struct Expand {
+    #[prost(string, tag = "1")]
+    pub(in crate::csi) volume_id: String,
+    #[prost(string, tag = "2")]
+    pub(in crate::csi) volume_path: String,
+    #[prost(message, optional, tag = "3")]
+    pub(in crate::csi) capacity_range: Option<CapacityRange>,
+    #[prost(string, tag = "4")]
+    pub(in crate::csi) staging_target_path: String,
+    #[prost(message, optional, tag = "5")]
+    pub(in crate::csi) capability: Option<VolumeCapability>,
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub(in crate::csi) secrets: Map,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::csi) struct NodeInfo {
+    #[prost(string, tag = "1")]
+    pub(in crate::csi) node_id: String,
+    #[prost(int64, tag = "2")]
+    pub(in crate::csi) max_volumes_per_node: i64,
+    #[prost(message, optional, tag = "3")]
+    pub(in crate::csi) accessible_topology: Option<Topology>,
+}

@@ -1,0 +1,60 @@
+//! Our client against our server, over a real socket.
+
+use std::sync::Arc;
+
+use kube_node_seam::testing::{FakeStorage, StorageHarness, storage_suite};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::messages::MountVolume;
+use super::{CsiPlugin, CsiServer, capability};
+use crate::Error;
+use crate::seam::{AccessMode, PublishVolume, StoragePlugin, VolumeOptions, VolumeRef};
+
+async fn served(dir: &std::path::Path) -> (CsiPlugin, AbortOnDropHandle<()>) {
+    let server = CsiServer::new(Arc::new(FakeStorage::new("fake.example", dir.join("volumes"))));
+    let server = AbortOnDropHandle::new(tokio::spawn(server.listen(&dir.join("csi.sock")).unwrap()));
+    (CsiPlugin::connect(dir.join("csi.sock")).await.unwrap(), server)
+}
+
+#[tokio::test]
+async fn a_served_plugin_keeps_the_contract() {
+    let dir = tempfile::tempdir().unwrap();
+    let (plugin, _server) = served(dir.path()).await;
+    assert_eq!((plugin.name(), plugin.supports_expansion()), ("fake.example", false));
+    storage_suite(&StorageHarness::new(Arc::new(plugin), "data", dir.path().join("node"))).await;
+}
+
+#[tokio::test]
+async fn errors_say_whether_they_are_final() {
+    let dir = tempfile::tempdir().unwrap();
+    let (plugin, server) = served(dir.path()).await;
+    let volume = VolumeRef { id: "v".into(), ..VolumeRef::default() };
+    let mut request =
+        PublishVolume { volume, target_path: dir.path().join("mount"), ..PublishVolume::default() };
+    request.options.block = true;
+    let refused = plugin.publish(&request).await.unwrap_err();
+    assert!(matches!(refused, Error::Invalid(_)), "{refused:?}");
+    assert_eq!(
+        refused.to_string(),
+        "rpc error: code = InvalidArgument desc = raw block volumes are not supported"
+    );
+    server.abort();
+    server.await.unwrap_err();
+    let gone = plugin.publish(&request).await;
+    assert!(matches!(gone, Err(Error::Unavailable { .. })), "{gone:?}");
+}
+
+#[test]
+fn access_modes_follow_the_drivers_capability() {
+    use AccessMode::{ReadOnlyMany, ReadWriteMany, ReadWriteOnce, ReadWriteOncePod};
+    for (mode, expected) in
+        [(ReadWriteOnce, [1, 7]), (ReadWriteOncePod, [1, 6]), (ReadOnlyMany, [3, 3]), (ReadWriteMany, [5, 5])]
+    {
+        let mut options = VolumeOptions::default();
+        options.access_mode = mode;
+        let sent = |multi_writer| {
+            capability::encode(&options, MountVolume::default(), multi_writer).access_mode.unwrap().value
+        };
+        assert_eq!([false, true].map(sent), expected, "{mode:?}");
+    }
+}

@@ -1,0 +1,31 @@
+//! `/volumes/NAME`: how a provisioner in the control plane creates and deletes a node's local volumes. A node's own credentials cannot
+//! write PersistentVolumes, and should not.
+
+use http::{Response, StatusCode};
+
+use super::{Body, text};
+use crate::seam::{NewVolume, VolumeProvisioner};
+use crate::{Error, LocalVolumes, Result};
+
+/// With parameters (`bytes`, `block`, `fsType`) it creates the volume and answers its path; without, it deletes it.
+pub(super) async fn answer(
+    local: &LocalVolumes,
+    name: String,
+    create: Option<Vec<(String, String)>>,
+) -> Result<Response<Body>> {
+    let Some(parameters) = create else {
+        return local.delete(&name).await.map(|()| text(StatusCode::OK, ""));
+    };
+    let mut volume = NewVolume::new(name, 0);
+    for (key, value) in parameters {
+        let invalid = || Error::Invalid(format!("invalid parameter {key}={value}"));
+        match key.as_str() {
+            "bytes" => volume.bytes = value.parse().map_err(|_| invalid())?,
+            "block" => volume.block = value.parse().map_err(|_| invalid())?,
+            "fsType" => volume.fs_type = value,
+            _ => return Err(invalid()),
+        }
+    }
+    local.create(&volume).await?;
+    Ok(text(StatusCode::OK, &local.path(&volume.name)?.to_string_lossy()))
+}

@@ -1,0 +1,147 @@
+//! Staging and publishing of local volumes. Only an image with a file system is mounted at its staging path.
+
+use std::{io::ErrorKind, os::unix::fs::FileTypeExt, path::Path};
+
+use async_trait::async_trait;
+use kube_node_host::usage::content;
+
+use super::{LocalVolumes, Stored, image};
+use crate::node::disk_left;
+use crate::seam::{
+    ExpandVolume, NodeInfo, PublishVolume, StageVolume, StoragePlugin, VolumeRef, VolumeStats,
+};
+use crate::volumes::filesystem::{is_mounted, mount, unmount, with};
+use crate::volumes::{blocking, manager::io};
+use crate::{Error, Result};
+
+#[async_trait]
+impl StoragePlugin for LocalVolumes {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    async fn stage(&self, request: &StageVolume) -> Result<()> {
+        let _alone = self.locks.lock(&request.volume.id).await;
+        match (self.find(&request.volume.id).await?, request.options.block) {
+            (Stored::Directory(_), false) => Ok(()),
+            (Stored::Directory(_), true) => {
+                Err(Error::Invalid("a directory is no raw block volume".to_owned()))
+            }
+            (Stored::Image(path, _), true) => image::attach(&path).await.map(drop),
+            (Stored::Image(path, _), false) => {
+                let options = with(&request.mount_flags, "loop", true);
+                mount(path.as_os_str(), &request.staging_path, &request.fs_type, &options).await
+            }
+        }
+    }
+
+    async fn unstage(&self, volume: &VolumeRef, staging_path: &Path) -> Result<()> {
+        let _alone = self.locks.lock(&volume.id).await;
+        unmount(staging_path).await?;
+        match self.find(&volume.id).await {
+            Ok(Stored::Image(path, _)) => image::detach(&path).await,
+            Err(error) if !error.is_not_found() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn publish(&self, request: &PublishVolume) -> Result<()> {
+        let _alone = self.locks.lock(&request.volume.id).await;
+        let (target, not_staged) =
+            (&request.target_path, || Error::Conflict("the volume is not staged".to_owned()));
+        let (source, flags) = match self.find(&request.volume.id).await? {
+            Stored::Directory(path) => (path, request.mount_flags.as_slice()),
+            Stored::Image(path, _) if request.options.block => {
+                let device = image::devices(&path).await?.pop().ok_or_else(not_staged)?;
+                make_file(target).await?;
+                (device, &[][..])
+            }
+            Stored::Image(..) if is_mounted(&request.staging_path).await? => {
+                (request.staging_path.clone(), &[][..])
+            }
+            Stored::Image(..) => return Err(not_staged()),
+        };
+        mount(source.as_os_str(), target, "none", &with(&with(flags, "bind", true), "ro", request.read_only))
+            .await
+    }
+
+    fn applies_group(&self) -> bool {
+        false
+    }
+
+    async fn unpublish(&self, volume: &VolumeRef, target_path: &Path) -> Result<()> {
+        let _alone = self.locks.lock(&volume.id).await;
+        unmount(target_path).await?;
+        let path = target_path.to_owned();
+        blocking(move || {
+            match if path.is_dir() { std::fs::remove_dir(&path) } else { std::fs::remove_file(&path) } {
+                Err(error) if error.kind() != ErrorKind::NotFound => Err(io("remove", &path)(error)),
+                _ => Ok(()),
+            }
+        })
+        .await
+    }
+
+    async fn stats(&self, volume: &VolumeRef, path: &Path) -> Result<VolumeStats> {
+        let (stored, path) = (self.published(volume, path).await?, path.to_owned());
+        blocking(move || usage(&stored, &path)).await
+    }
+
+    fn supports_block(&self) -> bool {
+        true
+    }
+
+    fn supports_expansion(&self) -> bool {
+        true
+    }
+
+    async fn expand(&self, request: &ExpandVolume) -> Result<()> {
+        let _alone = self.locks.lock(&request.volume.id).await;
+        let Stored::Image(path, has) = self.published(&request.volume, &request.path).await? else {
+            return Ok(());
+        };
+        let is_block = is_device(&request.path);
+        image::grow(&path, has, request.bytes, (!is_block).then_some(&request.path)).await
+    }
+
+    async fn node_info(&self) -> Result<NodeInfo> {
+        Ok(self.node.clone())
+    }
+}
+
+impl LocalVolumes {
+    async fn published(&self, volume: &VolumeRef, path: &Path) -> Result<Stored> {
+        let stored = self.find(&volume.id).await?;
+        if is_mounted(path).await? {
+            Ok(stored)
+        } else {
+            Err(Error::not_found("mount", path.to_string_lossy()))
+        }
+    }
+}
+
+fn is_device(path: &Path) -> bool {
+    path.metadata().is_ok_and(|found| found.file_type().is_block_device())
+}
+
+/// The mount point for a device.
+async fn make_file(path: &Path) -> Result<()> {
+    match tokio::fs::File::create_new(path).await {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(io("create", path)(error)),
+        _ => Ok(()),
+    }
+}
+
+fn usage(stored: &Stored, path: &Path) -> Result<VolumeStats> {
+    let [bytes, inodes] = disk_left(path);
+    let (used_bytes, inodes_used) = match stored {
+        Stored::Image(_, size) if is_device(path) => {
+            return Ok(VolumeStats { capacity_bytes: *size, ..VolumeStats::default() });
+        }
+        Stored::Image(..) => (bytes.all.saturating_sub(bytes.free), inodes.all.saturating_sub(inodes.free)),
+        Stored::Directory(_) => {
+            content(path).map(|found| (found.bytes, found.files)).map_err(io("measure", path))?
+        }
+    };
+    Ok(VolumeStats { capacity_bytes: bytes.all, used_bytes, inodes: inodes.all, inodes_used })
+}

@@ -1,0 +1,95 @@
+use std::os::unix::fs::FileTypeExt;
+use std::path::Path;
+
+use kube_node_seam::testing::{StorageHarness, storage_suite};
+
+use super::*;
+use crate::seam::{ExpandVolume, PublishVolume, StageVolume, StoragePlugin, VolumeRef};
+
+const MIB: u64 = 1 << 20;
+
+fn volumes(dir: &Path) -> LocalVolumes {
+    LocalVolumes::new(VolumeFolders::new(dir.join("volumes")))
+}
+
+fn can_mount() -> bool {
+    let can = rustix::process::geteuid().is_root()
+        && ["/dev/loop-control", "/sbin/mkfs.ext4"].iter().all(|path| Path::new(path).exists());
+    #[expect(clippy::print_stderr, reason = "a skipped test says so")]
+    if !can {
+        eprintln!("SKIPPED: it needs root, loop devices and e2fsprogs");
+    }
+    can
+}
+
+#[tokio::test]
+async fn directories_and_images_keep_the_contract() {
+    if !can_mount() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let local = Arc::new(volumes(dir.path()));
+    for (name, bytes) in [("directory", 0), ("image", 8 * MIB)] {
+        assert_eq!(local.create(&NewVolume::new(name, bytes)).await.unwrap(), bytes);
+        storage_suite(&StorageHarness::new(local.clone(), name, dir.path().join(name))).await;
+        local.delete(name).await.unwrap();
+    }
+    assert_eq!(std::fs::read_dir(dir.path().join("volumes")).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn a_block_volume_grows_and_is_not_deleted_while_staged() {
+    if !can_mount() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let (local, mut new) = (volumes(dir.path()), NewVolume::new("v", 2 * MIB));
+    new.block = true;
+    local.create(&new).await.unwrap();
+    let (volume, target) = (VolumeRef { id: "v".into(), ..VolumeRef::default() }, dir.path().join("device"));
+    let mut stage = StageVolume {
+        volume: volume.clone(),
+        staging_path: dir.path().join("staging"),
+        ..StageVolume::default()
+    };
+    stage.options.block = true;
+    local.stage(&stage).await.unwrap();
+    let publish = PublishVolume {
+        volume: volume.clone(),
+        target_path: target.clone(),
+        options: stage.options,
+        ..PublishVolume::default()
+    };
+    local.publish(&publish).await.unwrap();
+    assert!(target.metadata().unwrap().file_type().is_block_device());
+    let mut expand = ExpandVolume::default();
+    (expand.volume, expand.path, expand.bytes) = (volume.clone(), target.clone(), 3 * MIB);
+    local.expand(&expand).await.unwrap();
+    assert_eq!(std::fs::read(&target).unwrap().len() as u64, 3 * MIB);
+    assert!(matches!(local.delete("v").await, Err(Error::Conflict(_))));
+    local.unpublish(&volume, &target).await.unwrap();
+    local.unstage(&volume, &stage.staging_path).await.unwrap();
+}
+
+#[tokio::test]
+async fn what_cannot_be_made_leaves_nothing_and_what_is_missing_is_not_made() {
+    let dir = tempfile::tempdir().unwrap();
+    let (local, mut odd) = (volumes(dir.path()), NewVolume::new("odd", MIB));
+    odd.fs_type = "vfat".into();
+    for (volume, expected) in [
+        (NewVolume::new("huge", 1 << 60), "No space left"),
+        (odd, "fsType \"vfat\""),
+        (NewVolume::new("../x", MIB), "not a valid"),
+    ] {
+        let error = local.create(&volume).await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    let lost = StageVolume {
+        volume: VolumeRef { id: "lost".into(), ..VolumeRef::default() },
+        ..StageVolume::default()
+    };
+    assert!(local.stage(&lost).await.unwrap_err().is_not_found());
+    assert_eq!(std::fs::read_dir(dir.path().join("volumes")).unwrap().count(), 0);
+    local.create(&NewVolume::new("plain", 0)).await.unwrap();
+    assert!(matches!(local.create(&NewVolume::new("plain", MIB)).await, Err(Error::Conflict(_))));
+}
