@@ -1,4 +1,4 @@
-use super::plan::{has_grown, is_parted, is_released, plan, refusal};
+use super::plan::{has_grown, is_parted, is_released, plan, provision};
 use super::*;
 use crate::runner::{Action, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -49,7 +49,7 @@ fn nobody_gets_an_empty_folder_who_asked_for_data() {
     let asks = |field: &str, value: Value| {
         let mut claim = serde_json::to_value(&*claim("1Gi", json!({}))).unwrap();
         claim["spec"][field] = value;
-        refusal(&serde_json::from_value(claim).unwrap()).is_none()
+        provision(&serde_json::from_value(claim).unwrap(), &StorageClass::default(), "n1").is_ok()
     };
     assert!(asks("volumeMode", json!("Filesystem")));
     assert!(!asks("volumeMode", json!("Block")));
@@ -110,4 +110,28 @@ fn a_claim_may_grow() {
         sizes.collect::<Vec<_>>(),
         [format!(r#"{{"spec":{size}}}"#), format!(r#"{{"status":{size}}}"#)]
     );
+}
+
+#[tokio::test]
+async fn a_size_is_enforced_or_refused() {
+    #[derive(Debug)]
+    struct Plain;
+    #[async_trait::async_trait]
+    impl Folders for Plain {
+        async fn make(&self, volume: &str) -> std::result::Result<String, String> {
+            Ok(volume.to_owned())
+        }
+        async fn remove(&self, _: &str) -> std::result::Result<(), String> {
+            Ok(())
+        }
+    }
+    let asked = |parameters: Value| {
+        let class = json!({"metadata": {}, "provisioner": PROVISIONER, "parameters": parameters});
+        provision(&claim("1Ki", json!({})), &serde_json::from_value(class).unwrap(), "n1")
+    };
+    let sized = asked(json!({"sized": "true", "fsType": "xfs"})).unwrap();
+    assert_eq!((sized.bytes, sized.fs_type.as_str()), (Some(1024), "xfs"));
+    assert_eq!(Plain.provision(&sized).await.unwrap_err(), "this node does not support sized volumes");
+    assert_eq!(Plain.provision(&asked(json!({})).unwrap()).await.unwrap(), "pvc-u");
+    assert!(asked(json!({"sized": "yes"})).is_err() && asked(json!({"fsType": "xfs"})).is_err());
 }

@@ -2,9 +2,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use k8s_openapi::api::storage::v1::StorageClass;
-use kube::api::{ListParams, Patch, PatchParams};
-use kube::{Client, ResourceExt};
+use kube::Client;
 use kube_api::auth::{Authentication, AuthorizationMode, RequestHeaders};
 use kube_api::node::TlsConnector;
 use kube_api::pki::Pki;
@@ -12,20 +10,16 @@ use kube_api::serve::{FrontProxies, ServeConfig, serve};
 use kube_ctrl::ControllerManager;
 use kube_ctrl::certificates::ServingApprover;
 use kube_ctrl::cloud::{LocalBalancers, ServiceController};
-use kube_ctrl::localpath::{Folders, LocalPathProvisioner, MemoryFolders, PROVISIONER};
 use kube_ctrl_metrics::MetricsServer;
-use kube_node::VolumeFolders;
 use kube_store::Store;
 use prometheus_client::registry::Registry;
-use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::server::Server;
-use super::{Flags, Parts, Runtime, identities, join, objects, reports};
+use super::{Flags, Parts, identities, join, reports};
 use crate::cli::progress::Progress;
-use crate::cli::volumes::{self, LocalFolders};
-use crate::cli::{Failure, machine, rights, scheduler};
+use crate::cli::{Failure, rights, scheduler};
 use crate::kubelets::measurements;
 use crate::{Builder, Cluster};
 
