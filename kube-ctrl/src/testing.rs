@@ -79,7 +79,7 @@ fn node(name: &str, provider_id: Option<&str>) -> Node {
 
 fn service(name: &str) -> Service {
     let spec = json!({"type": "LoadBalancer", "ports": [{"protocol": "TCP", "port": 80, "nodePort": 30080}]});
-    let metadata = json!({"namespace": "conformance", "name": name, "uid": format!("uid-{name}")});
+    let metadata = json!({"namespace": "conformance", "name": name, "uid": name});
     from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
 }
 

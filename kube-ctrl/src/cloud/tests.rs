@@ -191,7 +191,10 @@ async fn a_route_that_cannot_be_made_is_told() {
 
 #[tokio::test]
 async fn local_balancers_keep_the_contract() {
-    let cloud = Arc::new(LocalBalancers::new(Informer::default(), "192.0.2.0/29".parse().unwrap()));
+    // It keeps an address only for a Service that exists.
+    let services = Informer::<Service>::default();
+    services.replace(vec![balanced("a", json!({}), ""), balanced("b", json!({}), "")], 1);
+    let cloud = Arc::new(LocalBalancers::new(services, "192.0.2.0/29".parse().unwrap()));
     let harness = crate::testing::CloudHarness::new(cloud, "node-1");
     crate::testing::cloud_checks().only(&["load_balancers"]).run(&harness).await;
 }
