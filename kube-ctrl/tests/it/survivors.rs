@@ -328,6 +328,7 @@ async fn tokens_survive() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "it takes minutes: .ci/long runs it"]
 async fn certificates_survive() {
     survive(Server::Real, CERTIFICATES, |cluster| {
         async move {
@@ -393,6 +394,7 @@ async fn rules_survive() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "it takes minutes: .ci/long runs it"]
 async fn sizes_survive() {
     survive(Server::Real, SIZES, |cluster| {
         async move {

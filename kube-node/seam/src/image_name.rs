@@ -4,7 +4,7 @@
 /// digest. Names of registry `localhost` stay there.
 ///
 /// ```
-/// use kube_node_seam::image::normalize;
+/// use kube_node_seam::image_name::normalize;
 /// assert_eq!(normalize("nginx"), "docker.io/library/nginx:latest");
 /// assert_eq!(normalize("localhost/demo"), "localhost/demo:latest");
 /// assert_eq!(normalize("example.com:5000/a/b:1"), "example.com:5000/a/b:1");

@@ -82,7 +82,7 @@ impl Settings {
     /// maxOpenFiles: 1000
     /// ")?;
     /// assert_eq!(settings.agent.shutdown_grace.total().as_secs(), 30);
-    /// assert_eq!(settings.ignored(), [("maxOpenFiles".to_owned(), "whoever starts the process decides that")]);
+    /// assert_eq!(settings.ignored(), [("maxOpenFiles".to_owned(), "set it in the service manager that starts the process")]);
     /// # Ok::<(), kube_node::Error>(())
     /// ```
     pub fn from_yaml(text: &str) -> Result<Self> {

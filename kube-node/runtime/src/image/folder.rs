@@ -20,7 +20,7 @@ type Listing = BTreeMap<PathBuf, String>;
 /// at once.
 ///
 /// ```no_run
-/// # async fn example(data: &std::path::Path) -> kube_node::Result<()> {
+/// # async fn example(data: &std::path::Path) -> kube_node_seam::Result<()> {
 /// use kube_node_runtime::image::{ImageStore, ImportFolder};
 ///
 /// let folder = ImportFolder::claim(data)?;

@@ -5,7 +5,7 @@
 //! machine see who it is.
 //!
 //! ```no_run
-//! # async fn example(client: kube::Client) -> kube_node::Result<()> {
+//! # async fn example(client: kube::Client) -> kube_node_seam::Result<()> {
 //! use kube_node_runtime::network::mesh::{Mesh, MeshConfig};
 //! use tokio_util::sync::CancellationToken;
 //!
