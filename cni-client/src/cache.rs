@@ -1,3 +1,5 @@
+mod list;
+
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -8,9 +10,22 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::{Attachment, Config, Error, NetworkList, Result};
+use crate::{AddResult, Attachment, Config, Error, NetworkList, Result};
+pub(crate) use list::all;
 
 const KIND: &str = "cniCacheV1";
+
+/// An attachment in the client's cache: added, or being added, and not yet deleted.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Cached {
+    /// The configuration that `ADD` used.
+    pub network: NetworkList,
+    /// The parameters that `ADD` used.
+    pub attachment: Attachment,
+    /// `None` if the `ADD` is still running, was interrupted, or failed and could not be rolled back.
+    pub result: Option<AddResult>,
+}
 
 /// What is kept of one attachment between `ADD` and `DEL`, in the form that other CNI runtimes read.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -21,10 +36,11 @@ pub(crate) struct Kept {
     /// The configuration list, in base64.
     config: String,
     if_name: String,
-    network_name: String,
+    pub(crate) network_name: String,
     netns: PathBuf,
     cni_args: Option<Vec<(String, String)>>,
     capability_args: Option<Map<String, Value>>,
+    /// `Null` until the `ADD` has succeeded.
     pub(crate) result: Value,
 }
 
@@ -47,6 +63,11 @@ impl Kept {
     pub(crate) fn network(&self) -> Option<NetworkList> {
         let json = STANDARD.decode(&self.config).ok()?;
         NetworkList::parse(&json).ok()
+    }
+
+    pub(crate) fn cached(&self) -> Option<Cached> {
+        let result = serde_json::from_value(self.result.clone()).ok();
+        Some(Cached { network: self.network()?, attachment: self.attachment(), result })
     }
 
     /// The attachment as it was made.
@@ -153,30 +174,13 @@ impl Entry {
     }
 }
 
-/// Everything that is kept of one network.
-pub(crate) async fn all(config: &Config, network: &str) -> Vec<Kept> {
-    let mut found = Vec::new();
-    let Ok(mut entries) = tokio::fs::read_dir(folder(config)).await else { return found };
-    while let Ok(Some(file)) = entries.next_entry().await {
-        let Some(kept) = read(&file.path()).await else { continue };
-        let entry = Entry::of(config, network, &kept.attachment());
-        // What was being written when a process ended has other names.
-        if kept.is_of(network, &entry.attachment) && [entry.path, entry.unescaped].contains(&file.path()) {
-            found.push(kept);
-        }
-    }
-    found
+async fn read(path: &Path) -> Option<Kept> {
+    parse(path, &tokio::fs::read(path).await.ok()?)
 }
 
-async fn read(path: &Path) -> Option<Kept> {
-    let json = tokio::fs::read(path).await.ok()?;
-    match serde_json::from_slice(&json) {
-        Ok(kept) => Some(kept),
-        Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "ignoring corrupt cached CNI result");
-            None
-        }
-    }
+fn parse(path: &Path, json: &[u8]) -> Option<Kept> {
+    let warn = |error: &serde_json::Error| tracing::warn!(path = %path.display(), %error, "ignoring corrupt cached CNI result");
+    serde_json::from_slice(json).inspect_err(warn).ok()
 }
 
 fn write(path: &Path, content: &[u8]) -> io::Result<()> {

@@ -1,8 +1,10 @@
+mod inventory;
+
 use serde_json::{Value, json};
 
-use crate::cache::{self, Entry, Kept};
+use crate::cache::{Entry, Kept};
 use crate::convert::in_version;
-use crate::exec::Run;
+use crate::exec::{Run, find};
 use crate::{AddResult, Attachment, Config, Error, NetworkList, Result};
 
 /// Runs CNI operations on network configuration lists.
@@ -24,36 +26,51 @@ impl Client {
     /// Attaches a container (`ADD`): runs the plugin chain in order, passing each plugin the previous result, and
     /// caches the final result for `CHECK` and `DEL`.
     ///
-    /// If a plugin fails, the attachment is rolled back (`DEL` on the whole list) before the error is returned.
+    /// If a plugin fails, the attachment is rolled back (`DEL` on every plugin, past those that fail) before the error is
+    /// returned. The configuration is cached before the first plugin runs, so that `DEL` finds it after a failed rollback,
+    /// a crash or a dropped future.
     ///
     /// # Errors
     /// Any; see [`Error`].
     #[doc(alias = "AddNetworkList")]
     pub async fn add(&self, network: &NetworkList, attachment: &Attachment) -> Result<AddResult> {
         attachment.validate()?;
-        match self.try_add(network, attachment).await {
-            Ok(result) => Ok(result),
-            Err(error) => {
-                if let Err(left) = self.detach(network, attachment, None).await {
-                    tracing::warn!(network = network.name, container = attachment.container_id, %left, "failed to roll back a failed CNI ADD");
-                }
-                Err(error)
-            }
+        self.find_plugins(network)?;
+        let entry = Entry::of(&self.config, &network.name, attachment);
+        entry.write(network, &Value::Null).await?;
+        let added = self.try_add(network, attachment, &entry).await;
+        if added.is_err()
+            && let Err(error) = self.del(network, attachment).await
+        {
+            tracing::warn!(network = network.name, container = attachment.container_id, %error, "failed to roll back a failed CNI ADD");
         }
+        added
     }
 
-    async fn try_add(&self, network: &NetworkList, attachment: &Attachment) -> Result<AddResult> {
-        let mut result = None;
+    async fn try_add(
+        &self,
+        network: &NetworkList,
+        attachment: &Attachment,
+        entry: &Entry,
+    ) -> Result<AddResult> {
+        let (mut result, mut parsed) = (None, AddResult::default());
         for plugin in &network.plugins {
-            let request = plugin.request(network, Some(attachment), result.as_ref());
-            let made = self.run(&plugin.kind, "ADD", Some(attachment), &request).await?;
-            result = Some(in_version(made, &network.cni_version));
+            let run = Run {
+                config: &self.config,
+                plugin: &plugin.kind,
+                command: "ADD",
+                attachment: Some(attachment),
+            };
+            let made = run.call(&plugin.request(network, Some(attachment), result.as_ref())).await?;
+            if !made.is_object() {
+                return Err(run.broken("output is not a JSON object".into()));
+            }
+            let made = in_version(made, &network.cni_version);
+            parsed = serde_json::from_value(made.clone())
+                .map_err(|e| run.broken(format!("malformed result: {e}")))?;
+            result = Some(made);
         }
-        let result = result.unwrap_or_default();
-        let parsed = serde_json::from_value(result.clone()).map_err(|e| Error::Invalid {
-            message: format!("the result of network {} is malformed: {e}", network.name),
-        })?;
-        Entry::of(&self.config, &network.name, attachment).write(network, &result).await?;
+        entry.write(network, &result.unwrap_or_default()).await?;
         Ok(parsed)
     }
 
@@ -62,17 +79,17 @@ impl Client {
     /// was never attached, is not an error.
     ///
     /// # Errors
-    /// The error of the first plugin that fails. The plugins before it in the list have not run, and `DEL` can be
-    /// retried.
+    /// The error of the first plugin that fails; `DEL` can be retried. The plugins before it in the list have not run,
+    /// unless the `ADD` never succeeded: a broken plugin must not keep the address that an earlier one allocated.
     #[doc(alias = "DelNetworkList")]
     pub async fn del(&self, network: &NetworkList, attachment: &Attachment) -> Result<()> {
         attachment.validate()?;
         let entry = Entry::of(&self.config, &network.name, attachment);
         match entry.read().await {
-            Some(kept) => {
-                let (network, attachment, result) = as_added(&kept, network, attachment);
-                self.detach(&network, &attachment, Some(&result)).await?;
-            }
+            Some(kept) => match as_added(&kept, network, attachment) {
+                (network, attachment, Value::Null) => self.roll_back(&network, &attachment).await?,
+                (network, attachment, result) => self.detach(&network, &attachment, Some(&result)).await?,
+            },
             None => self.detach(network, attachment, None).await?,
         }
         entry.remove().await
@@ -92,6 +109,15 @@ impl Client {
         Ok(())
     }
 
+    async fn roll_back(&self, network: &NetworkList, attachment: &Attachment) -> Result<()> {
+        let mut deleted = Ok(());
+        for plugin in network.plugins.iter().rev() {
+            let request = plugin.request(network, Some(attachment), None);
+            deleted = deleted.and(self.run(&plugin.kind, "DEL", Some(attachment), &request).await.map(drop));
+        }
+        deleted
+    }
+
     /// Runs `CHECK`: asks every plugin whether the attachment is still as `ADD` left it, using the configuration cached
     /// then. Does nothing for lists that disable it and for versions before 0.4.0, which have no `CHECK`.
     ///
@@ -102,7 +128,8 @@ impl Client {
         if network.disable_check {
             return Ok(());
         }
-        let Some(kept) = Entry::of(&self.config, &network.name, attachment).read().await else {
+        let kept = Entry::of(&self.config, &network.name, attachment).read().await;
+        let Some(kept) = kept.filter(|kept| !kept.result.is_null()) else {
             return match network.at_least("0.4.0") {
                 false => Ok(()),
                 true => Err(Error::NotAttached {
@@ -131,34 +158,12 @@ impl Client {
         Ok(())
     }
 
-    /// Garbage-collects all attachments other than `valid`: detaches those in this client's cache, then sends `GC` to
-    /// every plugin to release the rest. The second step needs version 1.1.0, which added `GC`. Does nothing for lists
-    /// that disable it.
+    /// Checks that every plugin of the list is installed, without running any.
     ///
     /// # Errors
-    /// The first failure; garbage collection continues past it.
-    pub async fn gc(&self, network: &NetworkList, valid: &[Attachment]) -> Result<()> {
-        if network.disable_gc {
-            return Ok(());
-        }
-        let mut freed = Ok(());
-        for kept in cache::all(&self.config, &network.name).await {
-            let stale = kept.attachment();
-            let is_it = |a: &Attachment| a.container_id == stale.container_id && a.ifname == stale.ifname;
-            if !valid.iter().any(is_it) {
-                freed = freed.and(self.del(network, &stale).await);
-            }
-        }
-        let keep = |a: &Attachment| json!({"containerID": a.container_id, "ifname": a.ifname});
-        let valid = Value::Array(valid.iter().map(keep).collect());
-        // The specification's name, and the one that libcni has used before it.
-        let names = ["cni.dev/valid-attachments", "cni.dev/attachments"];
-        for plugin in network.plugins.iter().filter(|_| network.at_least("1.1.0")) {
-            let mut request = plugin.request(network, None, None);
-            names.iter().for_each(|name| request[*name] = valid.clone());
-            freed = freed.and(self.run(&plugin.kind, "GC", None, &request).await.map(drop));
-        }
-        freed
+    /// [`Error::PluginMissing`].
+    pub fn find_plugins(&self, network: &NetworkList) -> Result<()> {
+        network.plugins.iter().try_for_each(|plugin| find(&self.config.plugin_dirs, &plugin.kind).map(drop))
     }
 
     /// Returns the CNI versions that a plugin supports (`VERSION`).

@@ -1,6 +1,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -23,7 +24,7 @@ pub(crate) struct Run<'a> {
 impl Run<'_> {
     /// Runs the plugin with `request` on stdin; its answer, or `Null` if it printed none.
     ///
-    /// The plugin is killed when the deadline passes or the future is dropped.
+    /// The plugin and its children are killed when the deadline passes or the future is dropped.
     pub(crate) async fn call(self, request: &Value) -> Result<Value> {
         let binary = find(&self.config.plugin_dirs, self.plugin)?;
         let child = self.spawn(&binary).map_err(Error::io(format!("starting {}", binary.display())))?;
@@ -48,6 +49,7 @@ impl Run<'_> {
                 .env("CNI_IFNAME", &attachment.ifname)
                 .env("CNI_ARGS", attachment.cni_args());
         }
+        command.process_group(0);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()
     }
 
@@ -55,7 +57,8 @@ impl Run<'_> {
         if !output.status.success() {
             return Err(self.failure(output));
         }
-        if output.stdout.iter().all(u8::is_ascii_whitespace) {
+        // Only these two have a result; what a plugin prints for the others must not keep an address from being released.
+        if !matches!(self.command, "ADD" | "VERSION") || output.stdout.iter().all(u8::is_ascii_whitespace) {
             return Ok(Value::Null);
         }
         serde_json::from_slice(&output.stdout)
@@ -72,20 +75,31 @@ impl Run<'_> {
             details: String,
         }
         let Ok(answer) = serde_json::from_slice::<Answer>(&output.stdout) else {
-            return self.broken(format!("{}: {}", output.status, excerpt(&output.stderr)));
+            let said = if output.stderr.is_empty() { &output.stdout } else { &output.stderr };
+            return self.broken(format!("{}: {}", output.status, excerpt(said)));
         };
         let separator = if answer.details.is_empty() { "" } else { "; " };
         let message = format!("{}{separator}{}", answer.msg, answer.details);
         Error::Plugin { plugin: self.plugin.into(), command: self.command, code: answer.code, message }
     }
 
-    fn broken(self, message: String) -> Error {
+    pub(crate) fn broken(self, message: String) -> Error {
         Error::PluginBroken { plugin: self.plugin.into(), command: self.command, message }
+    }
+}
+
+/// Kills a plugin's process group when dropped: an IPAM plugin that it delegated to could otherwise allocate after the rollback.
+struct Group(Option<Pid>);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        let _already_gone = self.0.map(|leader| kill_process_group(leader, Signal::KILL));
     }
 }
 
 /// Feeds stdin and reads both outputs at once, so that neither side can block the other.
 async fn converse(mut child: Child, request: String) -> std::io::Result<Output> {
+    let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let feed = async {
         if let Some(mut stdin) = stdin {
@@ -95,6 +109,8 @@ async fn converse(mut child: Child, request: String) -> std::io::Result<Output> 
     };
     let ((), stdout, stderr) = tokio::join!(feed, bounded(stdout), bounded(stderr));
     let status = child.wait().await?;
+    // A plugin that has finished may leave a daemon behind.
+    group.0 = None;
     Ok(Output { status, stdout: stdout?, stderr: stderr? })
 }
 
@@ -106,7 +122,7 @@ async fn bounded(stream: Option<impl AsyncRead + Unpin>) -> std::io::Result<Vec<
     Ok(output)
 }
 
-fn find(dirs: &[PathBuf], plugin: &str) -> Result<PathBuf> {
+pub(crate) fn find(dirs: &[PathBuf], plugin: &str) -> Result<PathBuf> {
     let found = dirs.iter().map(|dir| dir.join(plugin)).find(|path| path.is_file());
     found.ok_or_else(|| Error::PluginMissing { plugin: plugin.into(), dirs: dirs.to_vec() })
 }

@@ -24,6 +24,7 @@
 //!
 //! - [`Client`]: the operations of the specification's section 2 over a whole list (`client.rs`).
 //! - [`NetworkList`]: a configuration list, section 1 (`network.rs`); [`Attachment`]: what is attached to it.
+//! - [`Cached`]: an attachment that awaits its `DEL` (`client/inventory.rs`).
 //! - [`AddResult`]: addresses, routes and interfaces, section 5 (`result.rs`).
 //! - `cache.rs` caches the configuration and result of an `ADD`, so that `CHECK`, `DEL` and `GC` invoke the same
 //!   plugins even if the network configuration has changed; `convert.rs` converts results to the version that a plugin
@@ -43,6 +44,7 @@ mod network;
 mod result;
 
 pub use attachment::Attachment;
+pub use cache::Cached;
 pub use client::Client;
 pub use config::Config;
 pub use error::{Error, Result};

@@ -43,6 +43,7 @@ impl NetworkList {
     /// [`Error::Invalid`] naming the field that is missing or wrong.
     pub fn parse(json: &[u8]) -> Result<Self> {
         let invalid = |message: String| Error::Invalid { message };
+        let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
         let object: Map<String, Value> = serde_json::from_slice(json)
             .map_err(|e| invalid(format!("error parsing configuration list: {e}")))?;
         let text = |field: &str| object.get(field).and_then(Value::as_str).map(str::to_owned);
@@ -82,9 +83,17 @@ impl NetworkList {
             Ok(json) if json.is_empty() => {
                 Err(Error::Invalid { message: format!("{} is empty or too large", path.display()) })
             }
-            Ok(json) => Self::parse(&json),
+            Ok(json) => Self::parse(&json)
+                .map_err(|error| Error::Invalid { message: format!("{}: {error}", path.display()) }),
             Err(error) => Err(read(error)),
         }
+    }
+
+    /// Whether a plugin of the list declares a capability, such as `portMappings`.
+    pub fn has_capability(&self, name: &str) -> bool {
+        self.plugins
+            .iter()
+            .any(|plugin| plugin.config.get("capabilities").is_some_and(|all| all[name] == true))
     }
 
     pub(crate) fn at_least(&self, version: &str) -> bool {

@@ -202,3 +202,51 @@ async fn a_plugin_that_hangs_is_killed() {
     let error = Client::new(config).version("hang").await.unwrap_err();
     assert!(matches!(error, Error::Deadline { command: "VERSION", .. }), "{error:?}");
 }
+
+#[tokio::test]
+async fn a_plugin_that_always_fails_does_not_stop_the_rollback() {
+    let dir = tempfile::tempdir().unwrap();
+    plugin(dir.path(), "one", RESULT);
+    plugin(dir.path(), "two", "echo rubbish; exit 1");
+    let (client, attachment) = (client(dir.path()), Attachment::new("c-1", "/ns", "eth0"));
+    let error = client.add(&network(r#"{"type":"one"},{"type":"two"}"#), &attachment).await.unwrap_err();
+    assert_eq!(error.to_string(), "plugin two returned no valid result for ADD: exit status: 1: rubbish");
+    assert_eq!(calls(dir.path()), ["one ADD", "two ADD +prev", "two DEL", "one DEL"]);
+    let [unfinished] = &client.cached_for(&attachment).await.unwrap()[..] else {
+        panic!("its DEL is still due")
+    };
+    assert_eq!((unfinished.network.plugins.len(), &unfinished.result), (2, &None));
+    assert_eq!(client.cached_for(&Attachment::new("1", "/ns", "eth0")).await.unwrap(), []);
+    plugin(dir.path(), "two", "echo still rubbish");
+    client.del(&unfinished.network, &attachment).await.unwrap();
+    assert_eq!(client.cached().await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn a_dropped_add_kills_the_plugins_children_and_stays_cached() {
+    let dir = tempfile::tempdir().unwrap();
+    let pid = dir.path().join("pid");
+    plugin(
+        dir.path(),
+        "hang",
+        &format!("sleep 1000 & echo $! > {0}.new; mv {0}.new {0}; wait", pid.display()),
+    );
+    let (client, network) = (client(dir.path()), network(r#"{"type":"hang"}"#));
+    let attachment = Attachment::new("c", "/ns", "eth0");
+    tokio::select! {
+        added = client.add(&network, &attachment) => panic!("{added:?}"),
+        () = until(|| pid.exists()) => {}
+    }
+    let status = format!("/proc/{}/status", std::fs::read_to_string(pid).unwrap().trim());
+    until(|| !std::fs::read_to_string(&status).is_ok_and(|status| !status.contains("zombie"))).await;
+    assert_eq!(client.cached().await.unwrap().len(), 1);
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    let poll = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), poll).await.unwrap();
+}
