@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{PodRef, PortMapping, SandboxId};
 use crate::Result;
 
-/// Connects a sandbox's network namespace, with the semantics of CNI's ADD, DEL, CHECK and STATUS. The general rules are in [the module's
+/// Connects a sandbox's network namespace, with the semantics of CNI's ADD, DEL, CHECK, STATUS and GC. The general rules are in [the module's
 /// documentation](super).
 #[async_trait]
 pub trait NetworkPlugin: Send + Sync {
@@ -28,6 +28,13 @@ pub trait NetworkPlugin: Send + Sync {
 
     /// Whether `add` can work now. Cheap.
     async fn ready(&self) -> Result<NetworkReady>;
+
+    /// Takes back what is held for sandboxes other than `valid`, whose `remove` will never come. No `add` runs meanwhile. By default
+    /// nothing is done.
+    async fn gc(&self, valid: &[SandboxId]) -> Result<()> {
+        let _ = valid;
+        Ok(())
+    }
 }
 
 /// A sandbox that wants a network.

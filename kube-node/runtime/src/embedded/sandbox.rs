@@ -81,6 +81,7 @@ impl EmbeddedRuntime {
         let network = if linux.namespaces.network == NamespaceMode::Node {
             None
         } else {
+            crate::network::loopback_up(inner.layout.netns(&record.id)).await?;
             Some(inner.config.network.add(&inner.pod_network(record)).await?)
         };
         inner.update_sandbox(&record.id, |record| {

@@ -1,32 +1,32 @@
 //! Veth pairs, addresses and routes.
 
+mod message;
 mod restore;
+mod sysctl;
 
 use std::fs::File;
 use std::io;
-use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
-use netlink_packet_route::AddressFamily::Inet;
 use netlink_packet_route::RouteNetlinkMessage as Message;
-use netlink_packet_route::address::{AddressAttribute, AddressMessage};
-use netlink_packet_route::link::{
-    InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
-};
-use netlink_packet_route::neighbour::{NeighbourAttribute, NeighbourMessage, NeighbourState};
-use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
-};
+use netlink_packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkInfo, LinkMessage};
+use netlink_packet_route::route::{RouteAttribute, RouteFlags, RouteScope, RouteType};
 
-use super::netlink::{Part, Socket, within};
+use super::family::Family;
+use super::lease::Leased;
+use super::netlink::{Part, Socket};
+pub(super) use message::{address, destination, ip, route};
+use message::{link, neighbour, up};
 pub(super) use restore::HostEnd;
 
 /// The hardware address of every host end. Each veth pair is a network of its own, so they may be equal.
 const HOST_MAC: [u8; 6] = [0xee; 6];
+/// The index of `lo` in every network namespace.
+pub(super) const LOOPBACK: u32 = 1;
 /// Makes what is not there, and fails when it is; or puts it in the place of what is there.
 const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
 const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
@@ -40,20 +40,14 @@ pub(super) struct Cable {
     pub(super) mtu: u32,
 }
 
-/// A pod's hardware address, made of its address as the reference plugins do.
-fn mac(address: Ipv4Addr) -> [u8; 6] {
-    let [a, b, c, d] = address.octets();
-    [0x0a, 0x58, a, b, c, d]
-}
-
 impl Cable {
     pub(super) fn mac_text(&self) -> String {
-        mac(self.host.address).map(|byte| format!("{byte:02x}")).join(":")
+        self.host.pod_mac().map(|byte| format!("{byte:02x}")).join(":")
     }
 
     /// Both ends, the peer straight in the pod's namespace.
     fn veth(&self, netns: &File) -> Message {
-        let mut peer = link(0, &self.interface, self.mtu, mac(self.host.address));
+        let mut peer = link(0, &self.interface, self.mtu, self.host.pod_mac());
         peer.attributes.push(LinkAttribute::NetNsFd(netns.as_raw_fd()));
         let mut host = link(0, &self.host.interface, self.mtu, HOST_MAC);
         host.attributes.push(LinkAttribute::LinkInfo(vec![
@@ -63,87 +57,30 @@ impl Cable {
         Message::NewLink(host)
     }
 
-    fn pod_end(&self, index: u32, loopback: u32) -> Vec<(u16, Message)> {
-        let mut gateway = route(Ipv4Net::from(self.host.gateway), RouteType::Unicast, RouteScope::Link);
-        gateway.attributes.push(RouteAttribute::Oif(index));
-        let mut default = route(Ipv4Net::default(), RouteType::Unicast, RouteScope::Universe);
-        default.attributes.push(RouteAttribute::Gateway(RouteAddress::Inet(self.host.gateway)));
-        default.attributes.push(RouteAttribute::Oif(index));
-        default.header.flags = RouteFlags::Onlink;
-        vec![
-            (0, up(loopback)),
-            (CREATE, Message::NewAddress(address(index, self.host.address))),
-            (0, up(index)),
-            (REPLACE, neighbour(index, self.host.gateway, HOST_MAC)),
-            (CREATE, Message::NewRoute(gateway)),
-            (CREATE, Message::NewRoute(default)),
-        ]
+    fn pod_end(&self, index: u32) -> Vec<(u16, Message)> {
+        let mut messages = vec![(0, up(LOOPBACK)), (0, up(index))];
+        for Leased { address: own, gateway } in self.host.addresses.iter().copied() {
+            let mut to_gateway = route(gateway.into(), RouteType::Unicast, RouteScope::Link);
+            to_gateway.attributes.push(RouteAttribute::Oif(index));
+            let mut default = route(Family::of(own).everywhere(), RouteType::Unicast, RouteScope::Universe);
+            default.attributes.extend([RouteAttribute::Gateway(gateway.into()), RouteAttribute::Oif(index)]);
+            default.header.flags = RouteFlags::Onlink;
+            messages.extend([
+                (CREATE, Message::NewAddress(address(index, own))),
+                (REPLACE, neighbour(index, gateway, HOST_MAC)),
+                (CREATE, Message::NewRoute(to_gateway)),
+                (CREATE, Message::NewRoute(default)),
+            ]);
+        }
+        messages
     }
 }
 
-fn link(index: u32, name: &str, mtu: u32, mac: [u8; 6]) -> LinkMessage {
-    let mut link = LinkMessage::default();
-    link.header.index = index;
-    link.attributes = vec![
-        LinkAttribute::IfName(name.to_owned()),
-        LinkAttribute::Mtu(mtu),
-        LinkAttribute::Address(mac.to_vec()),
-    ];
-    link
-}
-
-fn up(index: u32) -> Message {
-    let mut link = LinkMessage::default();
-    link.header.index = index;
-    link.header.flags = LinkFlags::Up;
-    link.header.change_mask = LinkFlags::Up;
-    Message::SetLink(link)
-}
-
-pub(super) fn address(index: u32, address: Ipv4Addr) -> AddressMessage {
-    let mut message = AddressMessage::default();
-    message.header.family = Inet;
-    message.header.prefix_len = 32;
-    message.header.index = index;
-    message.attributes =
-        vec![AddressAttribute::Local(address.into()), AddressAttribute::Address(address.into())];
-    message
-}
-
-fn neighbour(index: u32, address: Ipv4Addr, mac: [u8; 6]) -> Message {
-    let mut message = NeighbourMessage::default();
-    message.header.family = Inet;
-    message.header.ifindex = index;
-    message.header.state = NeighbourState::Permanent;
-    message.attributes = vec![
-        NeighbourAttribute::Destination(address.into()),
-        NeighbourAttribute::LinkLayerAddress(mac.to_vec()),
-    ];
-    Message::NewNeighbour(message)
-}
-
-pub(super) fn route(to: Ipv4Net, kind: RouteType, scope: RouteScope) -> RouteMessage {
-    let mut message = RouteMessage::default();
-    message.header = RouteHeader {
-        address_family: Inet,
-        destination_prefix_length: to.prefix_len(),
-        table: RouteHeader::RT_TABLE_MAIN,
-        protocol: RouteProtocol::Boot,
-        scope,
-        kind,
-        ..RouteHeader::default()
-    };
-    message.attributes = vec![RouteAttribute::Destination(RouteAddress::Inet(to.network()))];
-    message
-}
-
-/// Where a route for IPv4 leads; `None` for a default route.
-pub(super) fn destination(route: &RouteMessage) -> Option<Ipv4Net> {
-    let to = route.attributes.iter().find_map(|attribute| match attribute {
-        RouteAttribute::Destination(RouteAddress::Inet(to)) => Some(*to),
-        _ => None,
-    })?;
-    Ipv4Net::new(to, route.header.destination_prefix_length).ok()
+/// Brings up `lo` in a network namespace, which CNI plugins leave to the runtime.
+pub(crate) async fn loopback_up(netns: PathBuf) -> Result<()> {
+    let act = move || Socket::open(Some(&netns), Part::Routing)?.execute(vec![(0, up(LOOPBACK))]);
+    let done = tokio::task::spawn_blocking(act).await.unwrap_or_else(|error| Err(error.into()));
+    done.map_err(Error::io("bring up the pod's loopback interface"))
 }
 
 fn missing(interface: &str) -> io::Error {
@@ -166,35 +103,8 @@ impl Host {
         Socket::open(self.netns.as_deref(), Part::Netfilter).map_err(Error::io("open a netfilter socket"))
     }
 
-    /// Works on the file of a kernel parameter, by its path below `/proc/sys`, which shows the namespace of the thread.
-    fn with_sysctl<T: Send>(&self, path: &str, act: impl FnOnce(&Path) -> io::Result<T> + Send) -> Result<T> {
-        let act = || act(&Path::new("/proc/sys").join(path));
-        let done = match &self.netns {
-            Some(netns) => within(netns, act),
-            None => act(),
-        };
-        done.map_err(Error::io(format!("sysctl {path}")))
-    }
-
-    /// Writes only what differs: writing `ip_forward` resets other parameters.
-    fn ensure_sysctl(&self, path: &str, value: &str) -> Result<()> {
-        self.with_sysctl(path, |file| match std::fs::read_to_string(file)?.trim() == value {
-            true => Ok(()),
-            false => std::fs::write(file, value),
-        })
-    }
-
-    /// Whether packets of others are passed on.
-    pub(super) fn forwards(&self) -> Result<bool> {
-        self.with_sysctl("net/ipv4/ip_forward", |file| Ok(std::fs::read_to_string(file)?.trim() != "0"))
-    }
-
-    pub(super) fn stop_forwarding(&self) -> Result<()> {
-        self.ensure_sysctl("net/ipv4/ip_forward", "0")
-    }
-
     /// Removes the unreachable route of a range.
-    pub(super) fn forget(&self, range: Ipv4Net) -> Result<()> {
+    pub(super) fn forget(&self, range: IpNet) -> Result<()> {
         let unreachable = Message::DelRoute(route(range, RouteType::Unreachable, RouteScope::Universe));
         let removed = self.routes()?.execute_unless((0, unreachable), &[rustix::io::Errno::SRCH]);
         removed.map_err(Error::io("remove the pod CIDR's route"))
@@ -256,6 +166,11 @@ impl Host {
 
 fn pod_end(cable: &Cable) -> io::Result<()> {
     let routes = Socket::open(Some(&cable.netns), Part::Routing)?;
-    let index = |name: &str| routes.index(name)?.ok_or_else(|| missing(name));
-    routes.execute(cable.pod_end(index(&cable.interface)?, index("lo")?))
+    let index = routes.index(&cable.interface)?.ok_or_else(|| missing(&cable.interface))?;
+    if cable.host.has(Family::V6) {
+        // New namespaces may inherit that IPv6 is off.
+        let parameter = format!("net/ipv6/conf/{}/disable_ipv6", cable.interface);
+        Host { netns: Some(cable.netns.clone()) }.ensure_sysctl(&parameter, "0").map_err(io::Error::other)?;
+    }
+    routes.execute(cable.pod_end(index))
 }

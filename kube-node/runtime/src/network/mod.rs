@@ -1,14 +1,14 @@
 //! The built-in pod network: routed, over one veth pair per pod, without any plugin binary.
 //!
-//! [`RoutedNetwork`] implements [`NetworkPlugin`](kube_node_seam::NetworkPlugin). A pod's interface is one end of a veth pair and has a single
-//! address (`/32`); the other end stays with the host, which routes that address to it. There is no bridge on purpose: on a bridge,
+//! [`RoutedNetwork`] implements [`NetworkPlugin`](kube_node_seam::NetworkPlugin). A pod's interface is one end of a veth pair and has one
+//! address of each IP family of the node (`/32`, `/128`); the other end stays with the host, which routes them to it. There is no bridge on purpose: on a bridge,
 //! pods of one node reach each other without passing the host's routing, so an answer to a connection that was redirected from a Service's
 //! address would skip the translation back unless the `br_netfilter` module is loaded. Routed, every packet of every pod passes
 //! the host's prerouting and forwarding hooks, also from a pod to itself through a Service.
 //!
 //! Inside a pod (`10.244.0.0/24` being the node's range): `eth0` with `10.244.0.5/32`, the gateway `10.244.0.1` as a neighbour with a fixed
 //! hardware address, the default route through it. On the host: `10.244.0.1/32` on every host end, a route and a fixed neighbour
-//! per pod, an unreachable route for the rest of the range, forwarding on, and one nftables table that masquerades what pods send out of the
+//! per pod, an unreachable route for the rest of the range, forwarding on, and one nftables table per family that masquerades what pods send out of the
 //! cluster and redirects host ports. These answer at 127.0.0.1 and to their own pod too. Every 2 s all this is compared with the kernel's state, and
 //! what somebody has removed is restored.
 //!
@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `config` | [`NetworkConfig`] |
 //! | `plugin` | the seam's methods |
+//! | `family` | IPv4 and IPv6 |
 //! | `lease` | addresses: a bitmap's worth of files that outlive restarts |
 //! | `link` | veth pairs, addresses and routes by rtnetlink |
 //! | `filter` | the nftables table |
@@ -30,9 +31,13 @@
 //! the cluster's whole pod CIDR ([`NetworkConfig::cluster_cidrs`]), so that packets to them keep the pod's address, and as
 //! [`NetworkConfig::mtu`] what fits the way ([`mesh::Router::pod_mtu`]).
 //!
-//! Not done: bandwidth limits (ignored), IPv6 (the types carry it, a range of it is refused).
+//! IPv6 works the same way, but host ports do not answer at `::1`, which Linux does not route. Since forwarding makes Linux ignore router
+//! advertisements, interfaces that accepted them get `accept_ra=2` first.
+//!
+//! Not done: bandwidth limits (ignored).
 
 mod config;
+mod family;
 mod filter;
 pub mod firewall;
 pub mod host;
@@ -45,6 +50,7 @@ mod plugin;
 mod undo;
 
 pub use config::NetworkConfig;
+pub(crate) use link::loopback_up;
 pub use plugin::RoutedNetwork;
 
 /// The protocol number that marks the routes to the pods of other machines: one that no routing daemon has.

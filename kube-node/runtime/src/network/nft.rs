@@ -3,11 +3,12 @@
 mod list;
 mod set;
 
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED, NetlinkSerializable};
 
+use super::family::{Family, octets};
 pub(super) use list::{Chain, chains, compares, count_rules, generation};
 pub(super) use set::{Set, from_none_of};
 
@@ -15,8 +16,9 @@ pub(super) use set::{Set, from_none_of};
 const SUBSYSTEM: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
-/// `NFPROTO_IPV4`.
+/// `NFPROTO_IPV4` and `NFPROTO_IPV6`.
 pub(super) const IPV4: u8 = 2;
+pub(super) const IPV6: u8 = 10;
 /// Registers: the verdict, and the first of those for data.
 const VERDICT: u32 = 0;
 const DATA: u32 = 1;
@@ -97,6 +99,11 @@ impl Message {
         Self { kind: SUBSYSTEM << 8 | operation, family: IPV4, resource: 0, attributes }
     }
 
+    /// The same message for the table of a family.
+    pub(super) fn of(self, family: Family) -> Self {
+        Self { family: protocol_family(family), ..self }
+    }
+
     pub(super) fn new_table(name: &str) -> Self {
         Self::new(0, vec![text(1, name)])
     }
@@ -132,8 +139,12 @@ impl NetlinkSerializable for Message {
     }
 }
 
-fn bytes<const N: usize>(kind: u16, value: [u8; N]) -> DefaultNla {
-    DefaultNla::new(kind, value.to_vec())
+fn protocol_family(family: Family) -> u8 {
+    if family == Family::V4 { IPV4 } else { IPV6 }
+}
+
+fn bytes(kind: u16, value: impl Into<Vec<u8>>) -> DefaultNla {
+    DefaultNla::new(kind, value.into())
 }
 
 fn number(kind: u16, value: u32) -> DefaultNla {
@@ -155,12 +166,12 @@ fn expression(name: &str, parameters: &[DefaultNla]) -> DefaultNla {
     nested(1, &[text(1, name), nested(2, parameters)])
 }
 
-fn value<const N: usize>(kind: u16, value: [u8; N]) -> DefaultNla {
+fn value(kind: u16, value: impl Into<Vec<u8>>) -> DefaultNla {
     nested(kind, &[bytes(1, value)])
 }
 
 /// Goes on only when the data register holds `wanted`.
-fn equals<const N: usize>(wanted: [u8; N]) -> DefaultNla {
+fn equals(wanted: impl Into<Vec<u8>>) -> DefaultNla {
     expression("cmp", &[number(1, DATA), number(2, 0), value(3, wanted)])
 }
 
@@ -180,26 +191,40 @@ fn payload(base: u32, offset: u32, length: u32) -> DefaultNla {
     expression("payload", &[number(1, DATA), number(2, base), number(3, offset), number(4, length)])
 }
 
-fn load<const N: usize>(register: u32, data: [u8; N]) -> DefaultNla {
+fn load(register: u32, data: impl Into<Vec<u8>>) -> DefaultNla {
     expression("immediate", &[number(1, register), value(2, data)])
 }
 
-fn masked(mask: [u8; 4]) -> DefaultNla {
-    expression("bitwise", &[number(1, DATA), number(2, DATA), number(3, 4), value(4, mask), value(5, [0; 4])])
+fn masked(mask: &[u8]) -> DefaultNla {
+    let length = number(3, u32::try_from(mask.len()).unwrap_or_default());
+    expression(
+        "bitwise",
+        &[number(1, DATA), number(2, DATA), length, value(4, mask), value(5, vec![0; mask.len()])],
+    )
 }
 
-fn address_in(offset: u32, range: Ipv4Net) -> Expressions {
-    vec![payload(1, offset, 4), masked(range.netmask().octets()), equals(range.network().octets())]
+/// Loads the packet's source address.
+fn source(family: Family) -> DefaultNla {
+    if family == Family::V4 { payload(1, 12, 4) } else { payload(1, 8, 16) }
+}
+
+/// Loads the packet's destination address.
+fn destination(family: Family) -> DefaultNla {
+    if family == Family::V4 { payload(1, 16, 4) } else { payload(1, 24, 16) }
+}
+
+fn address_in(load: fn(Family) -> DefaultNla, range: IpNet) -> Expressions {
+    vec![load(Family::of(range.addr())), masked(&octets(range.netmask())), equals(octets(range.network()))]
 }
 
 /// The packet comes from `range`.
-pub(super) fn from(range: Ipv4Net) -> Expressions {
-    address_in(12, range)
+pub(super) fn from(range: IpNet) -> Expressions {
+    address_in(source, range)
 }
 
 /// The packet goes to `range`.
-pub(super) fn to(range: Ipv4Net) -> Expressions {
-    address_in(16, range)
+pub(super) fn to(range: IpNet) -> Expressions {
+    address_in(destination, range)
 }
 
 /// The packet came in by an interface whose name begins with `prefix`.
@@ -215,7 +240,7 @@ pub(super) fn not_redirected() -> Expressions {
     const STATUS: u32 = 2;
     const DESTINATION_REWRITTEN: u32 = 1 << 5;
     let load = expression("ct", &[number(1, DATA), number(2, STATUS)]);
-    vec![load, masked(DESTINATION_REWRITTEN.to_ne_bytes()), equals([0; 4])]
+    vec![load, masked(&DESTINATION_REWRITTEN.to_ne_bytes()), equals([0; 4])]
 }
 
 /// The packet goes to an address of this host (route type 2, local).
@@ -257,8 +282,13 @@ pub(super) fn masquerade() -> Expressions {
 }
 
 /// The packet goes to `address` and `port` instead.
-pub(super) fn redirect(address: Ipv4Addr, port: u16) -> Expressions {
+pub(super) fn redirect(address: IpAddr, port: u16) -> Expressions {
     const DESTINATION: u32 = 1;
-    let nat = [number(1, DESTINATION), number(2, IPV4.into()), number(3, DATA), number(5, PORT)];
-    vec![load(DATA, address.octets()), load(PORT, port.to_be_bytes()), expression("nat", &nat)]
+    let nat = [
+        number(1, DESTINATION),
+        number(2, protocol_family(Family::of(address)).into()),
+        number(3, DATA),
+        number(5, PORT),
+    ];
+    vec![load(DATA, octets(address)), load(PORT, port.to_be_bytes()), expression("nat", &nat)]
 }

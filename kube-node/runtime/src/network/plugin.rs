@@ -1,20 +1,20 @@
 //! The seam's methods.
 
 mod audit;
+mod state;
 
-use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
-use kube_node_seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, Protocol};
-use sha2::{Digest, Sha256};
+use kube_node_seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, SandboxId};
 use tokio::sync::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::config::NetworkConfig;
+use super::family::Family;
 use super::filter::{self, Content};
 use super::lease::Leases;
 use super::link::{Cable, Host, HostEnd};
@@ -43,9 +43,9 @@ struct State {
     leases: Leases,
     /// Sandboxes that have an address and not yet a veth pair.
     adding: BTreeSet<String>,
-    ranges: Vec<Ipv4Net>,
-    /// What the table in the kernel says; `None` when that is not known.
-    applied: Option<Content>,
+    ranges: Vec<IpNet>,
+    /// What the tables in the kernel say, as far as that is known.
+    applied: BTreeMap<Family, Content>,
 }
 
 impl RoutedNetwork {
@@ -58,8 +58,19 @@ impl RoutedNetwork {
         let dir = config.state_dir.join("leases");
         let leases = Leases::open(&dir).map_err(Error::io(format!("read {}", dir.display())))?;
         let host = Host { netns: config.host_netns.clone() };
-        let state = State { leases, adding: BTreeSet::new(), ranges: Vec::new(), applied: None };
+        let state = State { leases, adding: BTreeSet::new(), ranges: Vec::new(), applied: BTreeMap::new() };
         Ok(Self { inner: Arc::new(Inner { config, host, state: Mutex::new(state) }), audit: OnceLock::new() })
+    }
+
+    /// Whether a sandbox has an address, from this process or an earlier one.
+    pub async fn has_pods(&self) -> bool {
+        self.inner.state.lock().await.leases.iter().next().is_some()
+    }
+
+    /// Whether there is something for [`cleanup`](Self::cleanup) to take back.
+    #[must_use]
+    pub fn has_changed_host(&self) -> bool {
+        Changes::exist(&self.inner.config.state_dir)
     }
 
     /// Takes back what was changed on the host, by earlier processes too: the table, the routes of the node's ranges, and forwarding if it
@@ -69,110 +80,22 @@ impl RoutedNetwork {
     /// When the kernel refuses.
     pub async fn cleanup(&self) -> Result<()> {
         let mut state = self.inner.state.lock().await;
-        (state.ranges, state.applied) = (Vec::new(), None);
+        (state.ranges, state.applied) = (Vec::new(), BTreeMap::new());
         let (name, dir) = (self.inner.config.name.clone(), self.inner.config.state_dir.clone());
         self.inner
             .on_host(move |host| {
-                filter::remove(host, &name)?;
+                Family::BOTH.into_iter().try_for_each(|family| filter::remove(host, family, &name))?;
                 Changes::undo(&dir, host)
             })
             .await
     }
 }
 
-impl Inner {
-    /// Does something that waits for the kernel where that holds nobody up.
-    async fn on_host<T: Send + 'static>(
-        &self,
-        act: impl FnOnce(&Host) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let host = self.host.clone();
-        let done = tokio::task::spawn_blocking(move || act(&host)).await;
-        done.map_err(|error| Error::Failed(format!("change the pod network: {error}")))?
-    }
-
-    /// The beginning of the host ends' names.
-    fn prefix(&self) -> String {
-        self.config.name.chars().take(4).collect()
-    }
-
-    /// The host end's name: from the sandbox, so that it can be found again without a record.
-    fn host_interface(&self, sandbox: &str) -> String {
-        let hash = Sha256::digest(sandbox.as_bytes());
-        hash.iter().take(5).fold(self.prefix(), |name, byte| name + &format!("{byte:02x}"))
-    }
-
-    /// Brings the table up to date with ranges and leases.
-    async fn apply(&self, state: &mut State) -> Result<()> {
-        let ports = state.leases.iter();
-        let ports =
-            ports.flat_map(|(address, lease)| lease.ports.iter().map(move |port| (address, port.clone())));
-        let content = Content {
-            pods: state.ranges.clone(),
-            cluster: ipv4(&self.config.cluster_cidrs),
-            ports: ports.collect(),
-            interfaces: self.prefix(),
-        };
-        if state.applied.as_ref() != Some(&content) {
-            state.applied = None;
-            let (name, wanted) = (self.config.name.clone(), content.clone());
-            self.on_host(move |host| filter::apply(host, &name, &wanted)).await?;
-            state.applied = Some(content);
-        }
-        Ok(())
-    }
-
-    /// Gives back the addresses of sandboxes that are gone without having been removed, as after a restart of the machine. A veth pair lives exactly
-    /// as long as its sandbox's network namespace.
-    async fn reclaim(&self, state: &mut State) -> Result<()> {
-        let leases = state.leases.iter().map(|(_, lease)| lease.sandbox.clone());
-        let settled = leases.filter(|sandbox| !state.adding.contains(sandbox));
-        let cables: Vec<_> = settled.map(|sandbox| (self.host_interface(&sandbox), sandbox)).collect();
-        let gone = self.on_host(move |host| host.without_cable(cables)).await?;
-        for sandbox in gone {
-            tracing::info!(sandbox, "released the IP address of a removed sandbox");
-            state.leases.release(&sandbox)?;
-        }
-        Ok(())
-    }
-
-    /// Takes an address, and enters the pod's host ports into the table.
-    async fn reserve(&self, pod: &PodNetwork) -> Result<(Ipv4Addr, Ipv4Addr)> {
-        if let Some(port) = pod.port_mappings.iter().find(|port| port.protocol == Protocol::Sctp) {
-            return Err(Error::Invalid(format!("host port {}: SCTP is not supported", port.host_port)));
-        }
-        let mut state = self.state.lock().await;
-        let range = *state.ranges.first().ok_or(Error::Unavailable {
-            what: "pod network",
-            reason: "the node has no pod CIDR yet".into(),
-        })?;
-        if state.leases.of(&pod.sandbox.0).is_none() && state.leases.free(range).is_none() {
-            self.reclaim(&mut state).await?;
-        }
-        let taken = state.leases.take(range, &pod.sandbox.0, &pod.port_mappings)?;
-        state.adding.insert(pod.sandbox.0.clone());
-        self.apply(&mut state).await?;
-        Ok(taken)
-    }
-}
-
-fn ipv4(ranges: &[IpNet]) -> Vec<Ipv4Net> {
-    ranges
-        .iter()
-        .filter_map(|range| if let IpNet::V4(range) = range { Some(range.trunc()) } else { None })
-        .collect()
-}
-
 #[async_trait]
 impl NetworkPlugin for RoutedNetwork {
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()> {
-        let ranges = ipv4(pod_cidrs);
-        if let Some(small) = ranges.iter().find(|range| range.prefix_len() > 30) {
-            return Err(Error::Invalid(format!("pod CIDR {small} has no room for a pod")));
-        }
-        if ranges.is_empty() && !pod_cidrs.is_empty() {
-            return Err(Error::Unsupported("a pod network without IPv4"));
-        }
+        let ranges: Vec<_> = pod_cidrs.iter().map(IpNet::trunc).collect();
+        ranges.iter().try_for_each(|range| self.inner.check_range(range))?;
         let mut state = self.inner.state.lock().await;
         let (wanted, dir) = (ranges.clone(), self.inner.config.state_dir.clone());
         self.inner.on_host(move |host| Changes::note(&dir, host, &wanted)).await?;
@@ -185,11 +108,11 @@ impl NetworkPlugin for RoutedNetwork {
     }
 
     async fn add(&self, pod: &PodNetwork) -> Result<NetworkStatus> {
-        let (address, gateway) = self.inner.reserve(pod).await?;
+        let (mut addresses, primary) = self.inner.reserve(pod).await?;
         let host_interface = self.inner.host_interface(&pod.sandbox.0);
         let has_ports = !pod.port_mappings.is_empty();
         let cable = Cable {
-            host: HostEnd { interface: host_interface.clone(), address, gateway, has_ports },
+            host: HostEnd { interface: host_interface.clone(), addresses: addresses.clone(), has_ports },
             interface: pod.interface.clone(),
             netns: pod.netns.clone(),
             mtu: self.inner.config.mtu,
@@ -202,9 +125,10 @@ impl NetworkPlugin for RoutedNetwork {
         let plugged = self.inner.on_host(plug).await;
         self.inner.state.lock().await.adding.remove(&pod.sandbox.0);
         plugged?;
+        addresses.sort_by_key(|leased| !primary.has(leased.address));
         Ok(NetworkStatus {
-            ips: vec![IpNet::V4(Ipv4Net::from(address))],
-            gateway: Some(gateway.into()),
+            ips: addresses.iter().map(|leased| leased.address.into()).collect(),
+            gateway: addresses.first().map(|leased| leased.gateway),
             mac,
             host_interface,
         })
@@ -222,7 +146,7 @@ impl NetworkPlugin for RoutedNetwork {
 
     async fn check(&self, pod: &PodNetwork) -> Result<()> {
         let interface = self.inner.host_interface(&pod.sandbox.0);
-        if self.inner.state.lock().await.leases.of(&pod.sandbox.0).is_none() {
+        if self.inner.state.lock().await.leases.of(&pod.sandbox.0).is_empty() {
             return Err(Error::Failed("the sandbox has no address".to_owned()));
         }
         self.inner
@@ -242,5 +166,21 @@ impl NetworkPlugin for RoutedNetwork {
             });
         }
         Ok(NetworkReady { ready: true, ..NetworkReady::default() })
+    }
+
+    async fn gc(&self, valid: &[SandboxId]) -> Result<()> {
+        let leased: BTreeSet<_> = self
+            .inner
+            .state
+            .lock()
+            .await
+            .leases
+            .iter()
+            .map(|(_, lease)| SandboxId(lease.sandbox.clone()))
+            .collect();
+        for sandbox in leased.into_iter().filter(|sandbox| !valid.contains(sandbox)) {
+            self.remove(&PodNetwork { sandbox, ..PodNetwork::default() }).await?;
+        }
+        Ok(())
     }
 }

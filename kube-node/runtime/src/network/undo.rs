@@ -4,21 +4,24 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use kube_node_host::files;
 use kube_node_seam::{Error, Result};
 use serde::{Deserialize, Serialize};
 
+use super::family::Family;
 use super::link::Host;
 
 /// What was changed on the host, kept beside the leases.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Changes {
-    /// Forwarding was off.
+    /// IPv4 forwarding was off.
     forwarding: bool,
+    /// IPv6 forwarding was off, and these interfaces had `accept_ra=1`.
+    ipv6_forwarding: Option<Vec<String>>,
     /// Ranges that have a route.
-    ranges: Vec<Ipv4Net>,
+    ranges: Vec<IpNet>,
 }
 
 fn file(state_dir: &Path) -> PathBuf {
@@ -32,10 +35,15 @@ impl Changes {
     }
 
     /// Notes what is about to be changed, before it is. Ranges that are the node's no more lose their route: another machine may have them now.
-    pub(super) fn note(state_dir: &Path, host: &Host, ranges: &[Ipv4Net]) -> Result<()> {
+    pub(super) fn note(state_dir: &Path, host: &Host, ranges: &[IpNet]) -> Result<()> {
         let before = Self::read(state_dir);
         let mut now = before.clone();
-        now.forwarding |= !host.forwards()?;
+        let is_off =
+            |family: Family| Ok::<_, Error>(!family.ranges(ranges).is_empty() && !host.forwards(family)?);
+        now.forwarding |= is_off(Family::V4)?;
+        if now.ipv6_forwarding.is_none() && is_off(Family::V6)? {
+            now.ipv6_forwarding = Some(host.accepting_ra()?);
+        }
         if !ranges.is_empty() {
             let mut former = before.ranges.iter().filter(|range| !ranges.contains(range));
             former.try_for_each(|range| host.forget(*range))?;
@@ -48,12 +56,20 @@ impl Changes {
         files::write_json(&path, &now).map_err(Error::io(format!("write {}", path.display())))
     }
 
+    pub(super) fn exist(state_dir: &Path) -> bool {
+        file(state_dir).exists()
+    }
+
     /// Takes it back.
     pub(super) fn undo(state_dir: &Path, host: &Host) -> Result<()> {
         let changes = Self::read(state_dir);
         changes.ranges.iter().try_for_each(|range| host.forget(*range))?;
         if changes.forwarding {
-            host.stop_forwarding()?;
+            host.stop_forwarding(Family::V4)?;
+        }
+        if let Some(interfaces) = &changes.ipv6_forwarding {
+            host.stop_forwarding(Family::V6)?;
+            host.set_accept_ra(interfaces, "1")?;
         }
         match fs::remove_file(file(state_dir)) {
             Err(error) if error.kind() != ErrorKind::NotFound => {

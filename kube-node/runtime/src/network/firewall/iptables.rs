@@ -4,6 +4,7 @@
 mod tests;
 
 use super::{Aim, Finding, program};
+use crate::network::family::Family;
 
 /// Marks our rules.
 const COMMENT: &str = "-m comment --comment kube-pods";
@@ -11,30 +12,39 @@ const COMMENT: &str = "-m comment --comment kube-pods";
 const CHAINS: [(&str, &[&str]); 3] = [("INPUT", &["-i"]), ("FORWARD", &["-i", "-o"]), ("OUTPUT", &["-o"])];
 
 /// Whether the kernel's older packet filter has a table `filter` in this namespace.
-pub(super) fn has_legacy() -> bool {
-    let tables = std::fs::read_to_string("/proc/thread-self/net/ip_tables_names");
+pub(super) fn has_legacy(family: Family) -> bool {
+    let name = if family == Family::V4 { "ip_tables_names" } else { "ip6_tables_names" };
+    let tables = std::fs::read_to_string(format!("/proc/thread-self/net/{name}"));
     tables.is_ok_and(|tables| tables.lines().any(|table| table == "filter"))
 }
 
 /// The programs for the tables that exist: asking another would make one.
-pub(super) fn variants(has_nft: bool) -> impl Iterator<Item = &'static str> {
-    let used = [(has_nft, "iptables-nft"), (has_legacy(), "iptables-legacy")].into_iter();
-    used.filter(|(is_used, _)| *is_used).map(|(_, name)| program::find(name).map_or("iptables", |_| name))
+pub(super) fn variants(family: Family, has_nft: bool) -> impl Iterator<Item = &'static str> {
+    let [plain, nft, legacy] = match family {
+        Family::V4 => ["iptables", "iptables-nft", "iptables-legacy"],
+        Family::V6 => ["ip6tables", "ip6tables-nft", "ip6tables-legacy"],
+    };
+    let used = [(has_nft, nft), (has_legacy(family), legacy)].into_iter();
+    used.filter(|(is_used, _)| *is_used).map(move |(_, name)| program::find(name).map_or(plain, |_| name))
 }
 
 pub(super) async fn visit(variant: &str, prefix: &str, aim: Aim) -> Option<Finding> {
+    let plain = variant.split('-').next().unwrap_or(variant);
     let blocked = |firewall: &str, cause, rules: &[String]| {
-        let commands: Vec<_> = rules.iter().map(|rule| format!("iptables -I {rule} -j ACCEPT")).collect();
+        let commands: Vec<_> = rules.iter().map(|rule| format!("{plain} -I {rule} -j ACCEPT")).collect();
         Finding::Blocked { firewall: firewall.to_owned(), can_open: true, cause, remedy: commands.join("; ") }
     };
     let listing = match program::run(variant, &["-w", "-S"], "").await {
         Ok(listing) => listing,
         // Without its program nobody can have put our rules there.
         Err(_) if aim == Aim::Close => return None,
-        Err(cause) => return Some(blocked("iptables", cause, &rules(prefix, |_| true))),
+        Err(cause) => return Some(blocked(plain, cause, &rules(prefix, |_| true))),
     };
     let table = Table::parse(&listing);
-    let (name, needed) = (table.owner(), rules(prefix, |chain| table.can_drop(chain)));
+    let (name, needed) = (
+        if plain == "iptables" { table.owner() } else { plain },
+        rules(prefix, |chain| table.can_drop(chain)),
+    );
     let changes = table.changes(prefix, aim);
     if aim != Aim::Inspect && !changes.is_empty() {
         let input = format!("*filter\n{}\nCOMMIT\n", changes.join("\n"));
@@ -127,6 +137,7 @@ fn unconditional_target(rule: &str) -> Option<&str> {
 
 /// Whether the administrator's own rules are over here, and what remains is logged and dropped.
 fn ends_chain(rule: &str) -> bool {
-    unconditional_target(rule)
-        .is_some_and(|to| matches!(to, "DROP" | "REJECT") || to.starts_with("ufw-after-"))
+    unconditional_target(rule).is_some_and(|to| {
+        matches!(to, "DROP" | "REJECT") || to.starts_with("ufw-after-") || to.starts_with("ufw6-after-")
+    })
 }

@@ -6,7 +6,7 @@
 //!
 //! | firewall | what is done |
 //! |---|---|
-//! | iptables, legacy or over nftables: Docker, ufw | `INPUT -i`, `FORWARD -i`, `FORWARD -o` and `OUTPUT -o` accept, in chains that can drop; after the administrator's own rules, before the chain's end |
+//! | iptables ([and ip6tables](Firewall::with_ipv6)), legacy or over nftables: Docker, ufw | `INPUT -i`, `FORWARD -i`, `FORWARD -o` and `OUTPUT -o` accept, in chains that can drop; after the administrator's own rules, before the chain's end |
 //! | firewalld | the interfaces join the zone `trusted`, at run time |
 //! | any other nftables chain with `policy drop` | nothing: its owner would overwrite it; [`Finding::Blocked`] has the commands |
 //!
@@ -22,6 +22,7 @@ use std::fmt;
 use kube_node_seam::Result;
 use tokio::sync::Mutex;
 
+use super::family::Family;
 use tables::Tables;
 
 /// The state of one firewall of the machine.
@@ -72,6 +73,7 @@ enum Aim {
 #[derive(Debug)]
 pub struct Firewall {
     prefix: String,
+    ipv6: bool,
     /// The last answer of `open` and the generation of nftables that it is good for.
     opened: Mutex<Option<(u32, Vec<Finding>)>>,
 }
@@ -79,7 +81,17 @@ pub struct Firewall {
 impl Firewall {
     /// For the interfaces whose names begin with `prefix`: `kube` for the built-in network.
     pub fn new(prefix: impl Into<String>) -> Self {
-        Self { prefix: prefix.into(), opened: Mutex::default() }
+        Self { prefix: prefix.into(), ipv6: false, opened: Mutex::default() }
+    }
+
+    /// Opens and inspects IPv6's firewalls too. [`cleanup`](Self::cleanup) always covers them.
+    #[must_use]
+    pub fn with_ipv6(self) -> Self {
+        Self { ipv6: true, ..self }
+    }
+
+    fn families(&self, aim: Aim) -> impl Iterator<Item = Family> {
+        Family::BOTH.into_iter().take(if self.ipv6 || aim == Aim::Close { 2 } else { 1 })
     }
 
     /// Adds the rules that are missing; one finding for each firewall, none on a machine without any.
@@ -91,7 +103,7 @@ impl Firewall {
         let generation = tables::generation()?;
         // Legacy iptables has no generation.
         if let Some((_, findings)) = opened.as_ref().filter(|(known, _)| *known == generation)
-            && !iptables::has_legacy()
+            && !self.families(Aim::Open).any(iptables::has_legacy)
         {
             return Ok(findings.clone());
         }
@@ -128,13 +140,22 @@ impl Firewall {
 
     async fn visit(&self, aim: Aim) -> Result<Vec<Finding>> {
         let (tables, mut findings) = (Tables::read(&self.prefix)?, Vec::new());
-        for variant in iptables::variants(tables.has_iptables) {
+        let variants = self
+            .families(aim)
+            .flat_map(|family| iptables::variants(family, tables.iptables.contains(&family)));
+        for variant in variants.collect::<Vec<_>>() {
             findings.extend(iptables::visit(variant, &self.prefix, aim).await);
         }
         if let Some(has_interfaces) = tables.firewalld {
             findings.push(firewalld::visit(&self.prefix, has_interfaces, aim).await);
         }
-        findings.extend(tables.dropping.iter().map(|chain| chain.finding(&self.prefix)));
+        findings.extend(
+            tables
+                .dropping
+                .iter()
+                .filter(|chain| self.ipv6 || !chain.is_ipv6())
+                .map(|chain| chain.finding(&self.prefix)),
+        );
         Ok(findings)
     }
 }

@@ -3,14 +3,15 @@
 use kube_node_seam::{Error, Result};
 
 use super::Finding;
+use crate::network::family::Family;
 use crate::network::netlink::{Part, Socket};
 use crate::network::nft::{self, Chain, Hook};
 
 /// The firewalls that nftables shows.
 #[derive(Debug, Default)]
 pub(super) struct Tables {
-    /// iptables has its table `filter` here.
-    pub(super) has_iptables: bool,
+    /// The families for which iptables has its table `filter` here.
+    pub(super) iptables: Vec<Family>,
     /// firewalld runs; whether one of its zones has our interfaces.
     pub(super) firewalld: Option<bool>,
     /// Other chains that drop by default and have no rule about our interfaces.
@@ -39,7 +40,10 @@ impl Tables {
             for chain in chains {
                 match (chain.table.as_str(), chain.name.as_str()) {
                     ("filter", "INPUT" | "FORWARD" | "OUTPUT") if chain.family == nft::IPV4 => {
-                        tables.has_iptables = true;
+                        tables.iptables.push(Family::V4)
+                    }
+                    ("filter", "INPUT" | "FORWARD" | "OUTPUT") if chain.family == nft::IPV6 => {
+                        tables.iptables.push(Family::V6)
                     }
                     ("firewalld", "filter_INPUT") => tables.firewalld = Some(names(&chain)?),
                     _ if chain.drops && !names(&chain)? => tables.dropping.push(Dropping(chain)),
@@ -53,9 +57,18 @@ impl Tables {
 }
 
 impl Dropping {
+    pub(super) fn is_ipv6(&self) -> bool {
+        self.0.family == nft::IPV6
+    }
+
     pub(super) fn finding(&self, prefix: &str) -> Finding {
         let Chain { family, table, name, hook, .. } = &self.0;
-        let chain = format!("{} {table} {name}", if *family == nft::IPV4 { "ip" } else { "inet" });
+        let family = match *family {
+            nft::IPV4 => "ip",
+            nft::IPV6 => "ip6",
+            _ => "inet",
+        };
+        let chain = format!("{family} {table} {name}");
         let ways: &[&str] = match hook {
             Hook::Input => &["iifname"],
             Hook::Forward => &["iifname", "oifname"],

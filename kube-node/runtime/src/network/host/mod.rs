@@ -9,7 +9,7 @@ mod read;
 mod tests;
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 
@@ -95,6 +95,15 @@ impl HostNetwork {
     pub fn first_address(&self) -> Option<Ipv4Addr> {
         self.addresses().find_map(|(address, interface)| match address {
             IpAddr::V4(address) if !starts_with_any(interface, &LOCAL_BRIDGES) => Some(address),
+            _ => None,
+        })
+    }
+
+    /// The IPv6 address that other machines most likely reach, for a machine whose routes do not tell.
+    #[must_use]
+    pub fn first_ipv6_address(&self) -> Option<Ipv6Addr> {
+        self.addresses().find_map(|(address, interface)| match address {
+            IpAddr::V6(address) if !starts_with_any(interface, &LOCAL_BRIDGES) => Some(address),
             _ => None,
         })
     }

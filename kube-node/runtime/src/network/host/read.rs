@@ -10,10 +10,11 @@ use kube_node_seam::{Error, Result};
 use netlink_packet_core::NLM_F_DUMP;
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressScope};
-use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType};
+use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteProtocol, RouteType};
 
 use super::{Fallbacks, HostNetwork, Network, POD_INTERFACES, SHORTEST_PREFIX, starts_with_any};
 use crate::network::MESH_ROUTES;
+use crate::network::link::ip;
 use crate::network::netlink::{Part, Socket};
 
 impl HostNetwork {
@@ -94,14 +95,6 @@ impl Reader<'_> {
         let to = IpNet::new(to.filter(|to| is_routable(*to))?, header.destination_prefix_length).ok()?;
         self.host.networks.push(Network::Route(to, via));
         Some(())
-    }
-}
-
-fn ip(address: &RouteAddress) -> Option<IpAddr> {
-    match address {
-        RouteAddress::Inet(address) => Some((*address).into()),
-        RouteAddress::Inet6(address) => Some((*address).into()),
-        _ => None,
     }
 }
 

@@ -1,27 +1,24 @@
 //! Validation of other nodes' pod CIDRs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::IpNet;
 
-use super::{Machine, MeshConfig};
+use super::MeshConfig;
+use super::machine::{Peer, Peers};
 
 /// What nodes are believed, who write their own objects: none may draw to itself what is sent to others, or keep it from them.
 pub(super) struct Beliefs<'a> {
     cluster: &'a [IpNet],
-    own: &'a [Ipv4Net],
-    machines: BTreeSet<Ipv4Addr>,
+    own: &'a [IpNet],
+    machines: BTreeSet<IpAddr>,
     /// The first and the last address of each range that has been believed. None overlaps another.
-    taken: BTreeMap<Ipv4Addr, Ipv4Addr>,
+    taken: BTreeMap<IpAddr, IpAddr>,
 }
 
 impl<'a> Beliefs<'a> {
-    pub(super) fn new(
-        config: &'a MeshConfig,
-        own: &'a Machine,
-        machines: &BTreeMap<String, Machine>,
-    ) -> Self {
+    pub(super) fn new(config: &'a MeshConfig, own: &'a Peer, machines: &Peers) -> Self {
         let (cluster, own) = (config.cluster_cidrs.as_slice(), own.ranges.as_slice());
         let machines = machines.values().map(|machine| machine.address);
         let machines = machines.filter(|address| !is_pods(cluster, *address)).collect();
@@ -29,12 +26,7 @@ impl<'a> Beliefs<'a> {
     }
 
     /// The machine's ranges, without those that are `refused`. Whoever is asked about first is believed first.
-    pub(super) fn believed(
-        &mut self,
-        name: &str,
-        machine: &Machine,
-        refused: &mut Vec<String>,
-    ) -> Vec<Ipv4Net> {
+    pub(super) fn believed(&mut self, name: &str, machine: &Peer, refused: &mut Vec<String>) -> Vec<IpNet> {
         let mut ranges = Vec::new();
         for range in machine.ranges.iter().copied() {
             match self.doubt(machine.address, range) {
@@ -48,9 +40,9 @@ impl<'a> Beliefs<'a> {
         ranges
     }
 
-    fn doubt(&self, machine: Ipv4Addr, range: Ipv4Net) -> Option<&'static str> {
-        let inside = |net: &IpNet| net.contains(&IpNet::V4(range));
-        let overlaps = |own: &Ipv4Net| own.contains(&range) || range.contains(own);
+    fn doubt(&self, machine: IpAddr, range: IpNet) -> Option<&'static str> {
+        let inside = |net: &IpNet| net.contains(&range);
+        let overlaps = |own: &IpNet| own.contains(&range) || range.contains(own);
         if !self.cluster.is_empty() && !self.cluster.iter().any(inside) {
             Some("it is outside the cluster CIDR")
         } else if is_pods(self.cluster, machine) {
@@ -66,12 +58,12 @@ impl<'a> Beliefs<'a> {
         }
     }
 
-    fn is_taken(&self, range: Ipv4Net) -> bool {
+    fn is_taken(&self, range: IpNet) -> bool {
         let nearest = self.taken.range(..=range.broadcast()).next_back();
         nearest.is_some_and(|(_, last)| *last >= range.network())
     }
 }
 
-fn is_pods(cluster: &[IpNet], address: Ipv4Addr) -> bool {
-    cluster.iter().any(|range| range.contains(&IpAddr::V4(address)))
+fn is_pods(cluster: &[IpNet], address: IpAddr) -> bool {
+    cluster.iter().any(|range| range.contains(&address))
 }

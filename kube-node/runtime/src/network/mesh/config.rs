@@ -8,6 +8,8 @@ use std::time::Duration;
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
 
+use crate::network::family::Family;
+
 /// How the pods of other machines are reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -64,7 +66,7 @@ pub struct MeshConfig {
     /// Whether what this machine's pods send out of the cluster gets the machine's address here. Default: false, as
     /// [`RoutedNetwork`](crate::network::RoutedNetwork) sees to that itself.
     pub masquerade: bool,
-    /// The tunnel's interface on this machine, at most 15 letters, digits, dots and dashes. Default: `kube-vxlan`.
+    /// The tunnel's interface on this machine, at most 15 letters, digits, dots and dashes; IPv6's has a `6` appended. Default: `kube-vxlan`.
     pub interface: String,
     /// The tunnel's number (VNI), the same on all machines. Default: 1.
     pub vni: u32,
@@ -94,6 +96,21 @@ impl MeshConfig {
             retry: Duration::from_secs(1),
             host_netns: None,
         }
+    }
+
+    pub(super) fn tunnel_name(&self, family: Family) -> String {
+        match family {
+            Family::V4 => self.interface.clone(),
+            // At full length the last character makes room, and the names still have to differ.
+            Family::V6 if self.interface.get(14..) == Some("6") => format!("{:.14}v", self.interface),
+            Family::V6 => format!("{:.14}6", self.interface),
+        }
+    }
+
+    /// The IP families in which there may be pods, and IPv4 in any case.
+    pub(super) fn families(&self) -> impl Iterator<Item = Family> + use<> {
+        let has_ipv6 = self.cluster_cidrs.is_empty() || !Family::V6.ranges(&self.cluster_cidrs).is_empty();
+        Family::BOTH.into_iter().take(if has_ipv6 { 2 } else { 1 })
     }
 
     /// Checks the values.

@@ -13,7 +13,12 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{Applied, Machine, MeshConfig, Mode, Router};
+use super::machine::Peer;
+use super::{Applied, MeshConfig, Mode, Router};
+use crate::network::family::Family;
+
+/// What each node is in each IP family.
+type Machines = BTreeMap<String, [Option<Peer>; 2]>;
 
 /// Keeps the ways from this machine to the pods of all others.
 pub struct Mesh {
@@ -70,15 +75,16 @@ impl Mesh {
     }
 
     async fn follow(self) {
-        let mut last = Applied::default();
+        let mut last = <[Applied; 2]>::default();
         // Nobody's nodes are asked for where nothing is to be done with them.
         if self.config.mode == Mode::None {
             loop {
-                sleep(self.apply(&BTreeMap::new(), &mut last).await).await;
+                sleep(self.apply(&Machines::new(), &mut last).await).await;
             }
         }
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name) ^ 6);
-        let (mut nodes, mut again) = (Known::of(source, Machine::of), None);
+        let peers = |node: &Node| Some(Family::BOTH.map(|family| Peer::of(node, family)));
+        let (mut nodes, mut again) = (Known::of(source, peers), None);
         loop {
             let machines = nodes.changed(again).await;
             self.tell(machines);
@@ -86,9 +92,9 @@ impl Mesh {
         }
     }
 
-    fn tell(&self, machines: &BTreeMap<String, Machine>) {
+    fn tell(&self, machines: &Machines) {
         let others = machines.iter().filter(|(name, _)| **name != self.config.node_name);
-        let others: Vec<_> = others.map(|(_, machine)| IpAddr::V4(machine.address)).collect();
+        let others: Vec<_> = others.flat_map(|(_, peers)| peers).flatten().map(|peer| peer.address).collect();
         self.others.send_if_modified(|known| {
             let changed = *known != others;
             *known = others;
@@ -97,31 +103,33 @@ impl Mesh {
     }
 
     /// Applies what is known; how long it is good for.
-    async fn apply(&self, machines: &BTreeMap<String, Machine>, last: &mut Applied) -> std::time::Duration {
-        let applied = self.router.apply(machines).await;
-        self.ready.send_replace(true);
-        match applied {
-            Ok(applied) => {
-                if applied.added + applied.removed > 0 {
-                    tracing::info!(
-                        applied.added,
-                        applied.removed,
-                        "updated the routes to other nodes' pod CIDRs"
-                    );
+    async fn apply(&self, machines: &Machines, last: &mut [Applied; 2]) -> std::time::Duration {
+        let mut good_for = self.config.audit;
+        for (family, last) in self.config.families().zip(last) {
+            let peers = machines
+                .iter()
+                .filter_map(|(name, peers)| Some((name.clone(), peers[family as usize].clone()?)));
+            match self.router.apply_family(family, peers.collect()).await {
+                Ok(applied) => log(&applied, &std::mem::replace(last, applied.clone())),
+                Err(error) => {
+                    tracing::warn!(%error, "pod route sync failed, retrying");
+                    good_for = self.config.retry;
                 }
-                if applied.refused != last.refused {
-                    tracing::warn!(ranges = ?applied.refused, "ignoring untrusted pod CIDRs of nodes");
-                }
-                if applied.foreign != last.foreign {
-                    tracing::warn!(ranges = ?applied.foreign, "pod CIDRs of other nodes already have routes from another program");
-                }
-                *last = applied;
-                self.config.audit
-            }
-            Err(error) => {
-                tracing::warn!(%error, "pod route sync failed, retrying");
-                self.config.retry
             }
         }
+        self.ready.send_replace(true);
+        good_for
+    }
+}
+
+fn log(applied: &Applied, last: &Applied) {
+    if applied.added + applied.removed > 0 {
+        tracing::info!(applied.added, applied.removed, "updated the routes to other nodes' pod CIDRs");
+    }
+    if applied.refused != last.refused {
+        tracing::warn!(ranges = ?applied.refused, "ignoring untrusted pod CIDRs of nodes");
+    }
+    if (&applied.foreign, &applied.foreign_ipv6) != (&last.foreign, &last.foreign_ipv6) {
+        tracing::warn!(ipv4 = ?applied.foreign, ipv6 = ?applied.foreign_ipv6, "pod CIDRs of other nodes already have routes from another program");
     }
 }

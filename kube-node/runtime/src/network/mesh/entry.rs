@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
+
+use crate::network::family::folded;
 
 /// A hardware address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,8 +14,8 @@ pub(super) struct Mac(pub(super) [u8; 6]);
 
 impl Mac {
     /// That of the tunnel's end with this address: one that nobody sells, so that everybody can tell it.
-    pub(super) fn of(end: Ipv4Addr) -> Self {
-        let [a, b, c, d] = end.octets();
+    pub(super) fn of(end: IpAddr) -> Self {
+        let [a, b, c, d] = folded(end);
         Self([0x0e, 0x58, a, b, c, d])
     }
 }
@@ -36,9 +38,9 @@ pub(super) struct Tunnel {
     pub(super) vni: u32,
     pub(super) port: u16,
     /// The machine's address, which packets between machines bear.
-    pub(super) outer: Ipv4Addr,
+    pub(super) outer: IpAddr,
     /// The end's own address, which this machine's packets to pods bear.
-    pub(super) inner: Ipv4Addr,
+    pub(super) inner: IpAddr,
     pub(super) mtu: u32,
 }
 
@@ -53,24 +55,24 @@ pub(super) enum Link {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Entry {
     /// The hardware address of a tunnel's end.
-    Neighbour { end: Ipv4Addr, mac: Mac },
+    Neighbour { end: IpAddr, mac: Mac },
     /// The machine that a tunnel's end is on.
-    Forward { mac: Mac, to: Ipv4Addr },
+    Forward { mac: Mac, to: IpAddr },
     /// The way to a machine's pods.
-    Route { to: Ipv4Net, via: Ipv4Addr, link: Link },
+    Route { to: IpNet, via: IpAddr, link: Link },
 }
 
 /// What there can be one of.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Place {
-    Neighbour(Ipv4Addr),
+    Neighbour(IpAddr),
     Forward(Mac),
-    Route(Ipv4Net),
+    Route(IpNet),
 }
 
 impl Entry {
     /// The pods that it is the way to.
-    pub(super) fn range(&self) -> Option<Ipv4Net> {
+    pub(super) fn range(&self) -> Option<IpNet> {
         if let Self::Route { to, .. } = self { Some(*to) } else { None }
     }
 
@@ -129,7 +131,7 @@ impl fmt::Display for Step {
 
 impl Step {
     /// The pods that the step is about the way to.
-    pub(super) fn range(self) -> Option<Ipv4Net> {
+    pub(super) fn range(self) -> Option<IpNet> {
         let (Self::Remove(entry) | Self::Add(entry) | Self::Replace(entry)) = self;
         entry.range()
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::Path;
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
-use netlink_packet_route::AddressFamily::{Bridge, Inet};
+use netlink_packet_route::AddressFamily::Bridge;
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::address::AddressMessage;
 use netlink_packet_route::link::{LinkFlags, LinkMessage};
@@ -18,6 +18,7 @@ use rustix::io::Errno;
 use super::entry::{Entry, Step, Tunnel};
 use super::message;
 use super::plan::Way;
+use crate::network::family::Family;
 use crate::network::netlink::{Part, Socket};
 
 /// An interface that has the tunnel's name.
@@ -29,19 +30,24 @@ pub(super) enum Found {
     Foreign,
 }
 
-/// The routing part of the kernel. Its methods block for as long as that works.
+/// The routing part of the kernel, for one IP family. Its methods block for as long as that works.
 #[derive(Debug)]
-pub(super) struct Kernel(Socket);
+pub(super) struct Kernel {
+    socket: Socket,
+    family: Family,
+}
 
 impl Kernel {
-    pub(super) fn open(netns: Option<&Path>) -> Result<Self> {
-        Socket::open(netns, Part::Routing).map(Self).map_err(Error::io("open a routing socket"))
+    pub(super) fn open(netns: Option<&Path>, family: Family) -> Result<Self> {
+        Socket::open(netns, Part::Routing)
+            .map(|socket| Self { socket, family })
+            .map_err(Error::io("open a routing socket"))
     }
 
     /// How a machine's address is reached.
-    pub(super) fn way(&self, to: Ipv4Addr) -> Way {
+    pub(super) fn way(&self, to: IpAddr) -> Way {
         let mut way = Way::Nowhere;
-        let asked = self.0.ask(0, message::way_to(to), |answer| {
+        let asked = self.socket.ask(0, message::way_to(to), |answer| {
             if let Message::NewRoute(route) = answer {
                 way = message::way_of(&route);
             }
@@ -56,13 +62,13 @@ impl Kernel {
     }
 
     /// The interfaces that have addresses.
-    fn addresses(&self) -> Result<Vec<(Ipv4Addr, u32)>> {
+    fn addresses(&self) -> Result<Vec<(IpAddr, u32)>> {
         let mut question = AddressMessage::default();
-        question.header.family = Inet;
+        question.header.family = self.family.netlink();
         let mut found = Vec::new();
-        let asked = self.0.ask(NLM_F_DUMP, Message::GetAddress(question), |answer| {
+        let asked = self.socket.ask(NLM_F_DUMP, Message::GetAddress(question), |answer| {
             if let Message::NewAddress(address) = answer {
-                found.extend(message::address_of(&address));
+                found.extend(message::address_of(&address).filter(|(address, _)| self.family.has(*address)));
             }
         });
         asked.map(|()| found).map_err(Error::io("list this machine's addresses"))
@@ -70,7 +76,7 @@ impl Kernel {
 
     fn link(&self, index: u32) -> Result<Option<LinkMessage>> {
         let mut found = None;
-        let asked = self.0.ask(0, Message::GetLink(message::link(index)), |answer| {
+        let asked = self.socket.ask(0, Message::GetLink(message::link(index)), |answer| {
             if let Message::NewLink(link) = answer {
                 found = Some(link);
             }
@@ -79,7 +85,7 @@ impl Kernel {
     }
 
     /// The largest packet of the link that has this address, `None` where none has it, or the loopback interface, by which nothing leaves.
-    pub(super) fn mtu_at(&self, address: Ipv4Addr) -> Result<Option<u32>> {
+    pub(super) fn mtu_at(&self, address: IpAddr) -> Result<Option<u32>> {
         let addresses = self.addresses()?;
         let Some((_, index)) = addresses.into_iter().find(|(known, _)| *known == address) else {
             return Ok(None);
@@ -90,7 +96,7 @@ impl Kernel {
 
     /// What is called `name`.
     pub(super) fn find(&self, name: &str) -> Result<Found> {
-        let index = self.0.index(name).map_err(Error::io(format!("find {name}")))?;
+        let index = self.socket.index(name).map_err(Error::io(format!("find {name}")))?;
         let Some(index) = index else { return Ok(Found::Nothing) };
         let inner =
             self.addresses()?.into_iter().find(|(_, link)| *link == index).map(|(address, _)| address);
@@ -100,7 +106,7 @@ impl Kernel {
 
     /// Makes the tunnel's interface, or nothing; its number.
     pub(super) fn make(&self, name: &str, tunnel: &Tunnel) -> Result<u32> {
-        let made = self.0.execute(vec![(NLM_F_CREATE | NLM_F_EXCL, message::new_tunnel(name, tunnel))]);
+        let made = self.socket.execute(vec![(NLM_F_CREATE | NLM_F_EXCL, message::new_tunnel(name, tunnel))]);
         made.map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => Error::Conflict(format!(
                 "another interface already uses VNI {} on UDP port {}",
@@ -109,8 +115,9 @@ impl Kernel {
             _ => Error::io(format!("create the VXLAN interface {name}"))(error),
         })?;
         let failed = |error| Error::io(format!("set up the VXLAN interface {name}"))(error);
-        let index = self.0.index(name).map_err(failed)?.ok_or_else(|| Error::not_found("interface", name))?;
-        let begun = self.0.execute(message::begin(index, tunnel.inner)).map_err(failed);
+        let index =
+            self.socket.index(name).map_err(failed)?.ok_or_else(|| Error::not_found("interface", name))?;
+        let begun = self.socket.execute(message::begin(index, tunnel.inner)).map_err(failed);
         if begun.is_err() {
             // The first error is the one to tell.
             let _ = self.remove(index);
@@ -119,7 +126,7 @@ impl Kernel {
     }
 
     pub(super) fn remove(&self, index: u32) -> Result<()> {
-        let removed = self.0.execute(vec![(0, Message::DelLink(message::link(index)))]);
+        let removed = self.socket.execute(vec![(0, Message::DelLink(message::link(index)))]);
         removed.map_err(Error::io(format!("remove interface {index}")))
     }
 
@@ -127,15 +134,20 @@ impl Kernel {
     pub(super) fn entries(
         &self,
         tunnel: Option<u32>,
-        wanted: &BTreeSet<Ipv4Net>,
-    ) -> Result<(BTreeSet<Entry>, BTreeSet<Ipv4Net>)> {
+        wanted: &BTreeSet<IpNet>,
+    ) -> Result<(BTreeSet<Entry>, BTreeSet<IpNet>)> {
         let (mut found, mut foreign) = (BTreeSet::new(), BTreeSet::new());
         let mut routes = RouteMessage::default();
-        routes.header.address_family = Inet;
-        let questions = [Message::GetRoute(routes), message::neighbours(Inet), message::neighbours(Bridge)];
+        routes.header.address_family = self.family.netlink();
+        let questions = [
+            Message::GetRoute(routes),
+            message::neighbours(self.family.netlink()),
+            message::neighbours(Bridge),
+        ];
         for question in questions {
-            let asked = self.0.ask(NLM_F_DUMP, question, |answer| match answer {
-                Message::NewRoute(route) => {
+            let asked = self.socket.ask(NLM_F_DUMP, question, |answer| match answer {
+                // A kernel without IPv6 answers with the other families.
+                Message::NewRoute(route) if route.header.address_family == self.family.netlink() => {
                     let theirs = message::range_of(&route).filter(|(to, ours)| !ours && wanted.contains(to));
                     foreign.extend(theirs.map(|(to, _)| to));
                     found.extend(message::route_entry(&route, tunnel));
@@ -151,12 +163,12 @@ impl Kernel {
     }
 
     /// Takes a step; says whether somebody else's route is where ours should be.
-    pub(super) fn take(&self, step: Step, tunnel: Option<u32>, foreign: &BTreeSet<Ipv4Net>) -> Result<bool> {
+    pub(super) fn take(&self, step: Step, tunnel: Option<u32>, foreign: &BTreeSet<IpNet>) -> Result<bool> {
         // The kernel would take ours beside one of another metric, and prefer it.
         if matches!(step, Step::Add(_)) && step.range().is_some_and(|range| foreign.contains(&range)) {
             return Ok(true);
         }
-        let refusal = self.0.execute(vec![message::step(step, tunnel.unwrap_or_default())]).err();
+        let refusal = self.socket.execute(vec![message::step(step, tunnel.unwrap_or_default())]).err();
         let errno = refusal.as_ref().and_then(Errno::from_io_error);
         match (step, errno) {
             (Step::Add(Entry::Route { .. }), Some(Errno::EXIST)) => Ok(true),

@@ -1,15 +1,18 @@
 //! The fields of a Node that routing between nodes needs.
 
-use std::net::Ipv4Addr;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
+
+use crate::network::family::Family;
 
 /// How the simulated runtime calls itself: its pods are nowhere.
 const SIMULATED: &str = "fake://";
 
-/// A machine with pods.
+/// A machine with pods, in IPv4.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Machine {
@@ -32,26 +35,56 @@ impl Machine {
     /// not both, and for a node that only simulates its pods.
     #[must_use]
     pub fn of(node: &Node) -> Option<Self> {
+        let Peer { address: IpAddr::V4(address), ranges, created } = Peer::of(node, Family::V4)? else {
+            return None;
+        };
+        let ranges = ranges
+            .into_iter()
+            .filter_map(|range| if let IpNet::V4(range) = range { Some(range) } else { None });
+        Some(Self { address, ranges: ranges.collect(), created })
+    }
+}
+
+/// A machine in one IP family.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Peer {
+    pub(super) address: IpAddr,
+    pub(super) ranges: Vec<IpNet>,
+    pub(super) created: Option<Timestamp>,
+}
+
+/// The machines of one IP family, by their nodes' names.
+pub(super) type Peers = BTreeMap<String, Peer>;
+
+impl From<&Machine> for Peer {
+    fn from(machine: &Machine) -> Self {
+        let ranges = machine.ranges.iter().copied().map(IpNet::V4).collect();
+        Self { address: machine.address.into(), ranges, created: machine.created }
+    }
+}
+
+impl Peer {
+    /// `None` as long as the node has not both an internal address and a pod CIDR of the family.
+    pub(super) fn of(node: &Node, family: Family) -> Option<Self> {
         let (spec, status) = (node.spec.as_ref()?, node.status.as_ref()?);
         let runtime = status.node_info.as_ref().map_or("", |info| &info.container_runtime_version);
-        let internal = status
-            .addresses
-            .iter()
-            .flatten()
-            .filter(|address| address.type_ == "InternalIP")
-            .map(|a| &a.address);
-        let address = internal.filter_map(|address| address.parse().ok()).find(is_a_machines)?;
+        let internal = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
+        let mut internal = internal.filter_map(|address| address.address.parse().ok());
+        let address = internal.find(|address| family.has(*address) && is_a_machines(*address))?;
         let ranges = spec.pod_cidrs.iter().flatten();
         let ranges = ranges.chain(spec.pod_cidr.iter().filter(|_| spec.pod_cidrs.is_none()));
-        let ranges: Vec<Ipv4Net> =
-            ranges.filter_map(|range| range.parse().ok()).map(|range: Ipv4Net| range.trunc()).collect();
+        let ranges = family.ranges(&ranges.filter_map(|range| range.parse().ok()).collect::<Vec<_>>());
         let created = node.metadata.creation_timestamp.as_ref().map(|time| time.0);
         (!ranges.is_empty() && !runtime.starts_with(SIMULATED)).then_some(Self { address, ranges, created })
     }
 }
 
-fn is_a_machines(address: &Ipv4Addr) -> bool {
-    !(address.is_unspecified() || address.is_loopback() || address.is_multicast() || address.is_broadcast())
+fn is_a_machines(address: IpAddr) -> bool {
+    let is_special = match address {
+        IpAddr::V4(address) => address.is_broadcast(),
+        IpAddr::V6(address) => address.is_unicast_link_local() || address.to_ipv4_mapped().is_some(),
+    };
+    !(is_special || address.is_unspecified() || address.is_loopback() || address.is_multicast())
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
-use netlink_packet_route::AddressFamily::{self, Bridge, Inet};
+use netlink_packet_route::AddressFamily::{self, Bridge, Inet, Inet6};
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage};
 use netlink_packet_route::link::{
@@ -14,7 +14,7 @@ use netlink_packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
 };
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
+    RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 
 use super::entry::{Entry, Link, Mac, Step, Tunnel};
@@ -22,6 +22,8 @@ use super::plan::Way;
 
 /// By which our routes are known: a number that no routing program has.
 const OURS: RouteProtocol = RouteProtocol::Other(crate::network::MESH_ROUTES);
+
+const NOBODY: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// What takes a step, with its flags. `tunnel` is the number of the tunnel's interface.
 pub(super) fn step(step: Step, tunnel: u32) -> (u16, Message) {
@@ -32,8 +34,12 @@ pub(super) fn step(step: Step, tunnel: u32) -> (u16, Message) {
         Step::Add(entry) | Step::Replace(entry) => (entry, Some(NLM_F_CREATE | NLM_F_REPLACE)),
     };
     let message = match (entry, flags) {
-        (Entry::Neighbour { end, mac }, Some(_)) => Message::NewNeighbour(neighbour(Inet, tunnel, mac, end)),
-        (Entry::Neighbour { end, mac }, None) => Message::DelNeighbour(neighbour(Inet, tunnel, mac, end)),
+        (Entry::Neighbour { end, mac }, Some(_)) => {
+            Message::NewNeighbour(neighbour(end.into(), tunnel, mac, end))
+        }
+        (Entry::Neighbour { end, mac }, None) => {
+            Message::DelNeighbour(neighbour(end.into(), tunnel, mac, end))
+        }
         (Entry::Forward { mac, to }, Some(_)) => Message::NewNeighbour(neighbour(Bridge, tunnel, mac, to)),
         (Entry::Forward { mac, to }, None) => Message::DelNeighbour(neighbour(Bridge, tunnel, mac, to)),
         (Entry::Route { to, via, link }, Some(_)) => Message::NewRoute(route(to, via, number(link, tunnel))),
@@ -50,7 +56,7 @@ fn number(link: Link, tunnel: u32) -> u32 {
 }
 
 /// The two kinds differ in their family: what an address' hardware address is, and on which machine that is.
-fn neighbour(family: AddressFamily, link: u32, mac: Mac, address: Ipv4Addr) -> NeighbourMessage {
+fn neighbour(family: AddressFamily, link: u32, mac: Mac, address: IpAddr) -> NeighbourMessage {
     let mut message = NeighbourMessage::default();
     message.header.family = family;
     message.header.ifindex = link;
@@ -65,10 +71,10 @@ fn neighbour(family: AddressFamily, link: u32, mac: Mac, address: Ipv4Addr) -> N
     message
 }
 
-fn route(to: Ipv4Net, via: Ipv4Addr, link: u32) -> RouteMessage {
+fn route(to: IpNet, via: IpAddr, link: u32) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header = RouteHeader {
-        address_family: Inet,
+        address_family: to.addr().into(),
         destination_prefix_length: to.prefix_len(),
         table: RouteHeader::RT_TABLE_MAIN,
         protocol: OURS,
@@ -79,18 +85,19 @@ fn route(to: Ipv4Net, via: Ipv4Addr, link: u32) -> RouteMessage {
         ..RouteHeader::default()
     };
     message.attributes = vec![
-        RouteAttribute::Destination(RouteAddress::Inet(to.network())),
-        RouteAttribute::Gateway(RouteAddress::Inet(via)),
+        RouteAttribute::Destination(to.network().into()),
+        RouteAttribute::Gateway(via.into()),
         RouteAttribute::Oif(link),
     ];
     message
 }
 
 /// Asks how an address is reached.
-pub(super) fn way_to(address: Ipv4Addr) -> Message {
+pub(super) fn way_to(address: IpAddr) -> Message {
     let mut message = RouteMessage::default();
-    (message.header.address_family, message.header.destination_prefix_length) = (Inet, 32);
-    message.attributes = vec![RouteAttribute::Destination(RouteAddress::Inet(address))];
+    (message.header.address_family, message.header.destination_prefix_length) =
+        (address.into(), IpNet::from(address).prefix_len());
+    message.attributes = vec![RouteAttribute::Destination(address.into())];
     Message::GetRoute(message)
 }
 
@@ -112,15 +119,15 @@ fn link_of(route: &RouteMessage) -> Option<u32> {
     })
 }
 
-fn gateway_of(route: &RouteMessage) -> Option<Ipv4Addr> {
+fn gateway_of(route: &RouteMessage) -> Option<IpAddr> {
     route.attributes.iter().find_map(|attribute| match attribute {
-        RouteAttribute::Gateway(RouteAddress::Inet(via)) => Some(*via),
+        RouteAttribute::Gateway(via) => crate::network::link::ip(via),
         _ => None,
     })
 }
 
 /// Where a route of the main table leads, and whether it is one of ours.
-pub(super) fn range_of(route: &RouteMessage) -> Option<(Ipv4Net, bool)> {
+pub(super) fn range_of(route: &RouteMessage) -> Option<(IpNet, bool)> {
     let header = &route.header;
     let to = crate::network::link::destination(route)?;
     (header.table == RouteHeader::RT_TABLE_MAIN).then_some((to, header.protocol == OURS))
@@ -149,16 +156,20 @@ pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Opti
         _ => None,
     })?;
     let address = neighbour.attributes.iter().find_map(|attribute| match attribute {
-        NeighbourAttribute::Destination(NeighbourAddress::Inet(address)) => Some(*address),
+        NeighbourAttribute::Destination(NeighbourAddress::Inet(address)) => Some(IpAddr::V4(*address)),
+        NeighbourAttribute::Destination(NeighbourAddress::Inet6(address)) => Some(IpAddr::V6(*address)),
         NeighbourAttribute::Destination(NeighbourAddress::Other(bytes)) => {
-            Some(Ipv4Addr::from(<[u8; 4]>::try_from(bytes.as_slice()).ok()?))
+            let four = <[u8; 4]>::try_from(bytes.as_slice()).map(IpAddr::from);
+            four.or_else(|_| <[u8; 16]>::try_from(bytes.as_slice()).map(IpAddr::from)).ok()
         }
         _ => None,
     })?;
     match header.family {
         _ if header.ifindex != tunnel => None,
         Bridge => Some(Entry::Forward { mac, to: address }),
-        Inet if header.state == NeighbourState::Permanent => Some(Entry::Neighbour { end: address, mac }),
+        Inet | Inet6 if header.state == NeighbourState::Permanent => {
+            Some(Entry::Neighbour { end: address, mac })
+        }
         _ => None,
     }
 }
@@ -168,7 +179,10 @@ pub(super) fn new_tunnel(name: &str, tunnel: &Tunnel) -> Message {
     let mut link = LinkMessage::default();
     let data = vec![
         InfoVxlan::Id(tunnel.vni),
-        InfoVxlan::Local(tunnel.outer),
+        match tunnel.outer {
+            IpAddr::V4(outer) => InfoVxlan::Local(outer),
+            IpAddr::V6(outer) => InfoVxlan::Local6(outer),
+        },
         InfoVxlan::Port(tunnel.port),
         // Who is where is told by the cluster, not by whoever sends.
         InfoVxlan::Learning(false),
@@ -183,11 +197,8 @@ pub(super) fn new_tunnel(name: &str, tunnel: &Tunnel) -> Message {
 }
 
 /// Gives an interface its address and switches it on.
-pub(super) fn begin(index: u32, address: Ipv4Addr) -> Vec<(u16, Message)> {
-    let mut message = AddressMessage::default();
-    (message.header.family, message.header.prefix_len, message.header.index) = (Inet, 32, index);
-    message.attributes =
-        vec![AddressAttribute::Local(address.into()), AddressAttribute::Address(address.into())];
+pub(super) fn begin(index: u32, address: IpAddr) -> Vec<(u16, Message)> {
+    let message = crate::network::link::address(index, address);
     let mut link = LinkMessage::default();
     (link.header.index, link.header.flags, link.header.change_mask) = (index, LinkFlags::Up, LinkFlags::Up);
     vec![(NLM_F_CREATE | NLM_F_EXCL, Message::NewAddress(message)), (0, Message::SetLink(link))]
@@ -200,10 +211,13 @@ pub(super) fn link(index: u32) -> LinkMessage {
     link
 }
 
-/// The address of a machine that a message tells of, with the interface that has it.
-pub(super) fn address_of(message: &AddressMessage) -> Option<(Ipv4Addr, u32)> {
-    message.attributes.iter().find_map(|attribute| match attribute {
-        AddressAttribute::Local(IpAddr::V4(address)) => Some((*address, message.header.index)),
+/// The address of a machine that a message tells of, with the interface that has it; none that is link-local in IPv6.
+pub(super) fn address_of(message: &AddressMessage) -> Option<(IpAddr, u32)> {
+    message.attributes.iter().find_map(|attribute| match *attribute {
+        AddressAttribute::Local(address @ IpAddr::V4(_)) => Some((address, message.header.index)),
+        AddressAttribute::Address(IpAddr::V6(address)) if !address.is_unicast_link_local() => {
+            Some((address.into(), message.header.index))
+        }
         _ => None,
     })
 }
@@ -217,14 +231,9 @@ pub(super) fn mtu_of(link: &LinkMessage) -> Option<u32> {
 }
 
 /// What a VXLAN interface is like, `None` for one of another kind. One that is off, or half made, is like no tunnel that anybody wants.
-pub(super) fn tunnel_of(link: &LinkMessage, inner: Option<Ipv4Addr>) -> Option<Tunnel> {
-    let mut found = Tunnel {
-        vni: 0,
-        port: 0,
-        outer: Ipv4Addr::UNSPECIFIED,
-        inner: Ipv4Addr::UNSPECIFIED,
-        mtu: mtu_of(link).unwrap_or_default(),
-    };
+pub(super) fn tunnel_of(link: &LinkMessage, inner: Option<IpAddr>) -> Option<Tunnel> {
+    let mut found =
+        Tunnel { vni: 0, port: 0, outer: NOBODY, inner: NOBODY, mtu: mtu_of(link).unwrap_or_default() };
     let info = link.attributes.iter().find_map(|attribute| match attribute {
         LinkAttribute::LinkInfo(info) => Some(info),
         _ => None,
@@ -238,14 +247,14 @@ pub(super) fn tunnel_of(link: &LinkMessage, inner: Option<Ipv4Addr>) -> Option<T
         match value {
             InfoVxlan::Id(vni) => found.vni = *vni,
             InfoVxlan::Port(port) => found.port = *port,
-            InfoVxlan::Local(outer) => found.outer = *outer,
+            InfoVxlan::Local(outer) => found.outer = (*outer).into(),
+            InfoVxlan::Local6(outer) => found.outer = (*outer).into(),
             _ => {}
         }
     }
-    let has =
-        |inner: &Ipv4Addr| link.attributes.contains(&LinkAttribute::Address(Mac::of(*inner).0.to_vec()));
+    let has = |inner: &IpAddr| link.attributes.contains(&LinkAttribute::Address(Mac::of(*inner).0.to_vec()));
     if link.header.flags.contains(LinkFlags::Up) {
-        found.inner = inner.filter(has).unwrap_or(Ipv4Addr::UNSPECIFIED);
+        found.inner = inner.filter(has).unwrap_or(NOBODY);
     }
     Some(found)
 }

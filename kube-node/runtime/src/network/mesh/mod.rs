@@ -29,10 +29,11 @@
 //! - While there is a tunnel, pods cannot send to its UDP port, neither on machines nor elsewhere outside of the cluster: they could reach
 //!   any pod so, under any address, whatever the network policies say. For the same reason a machine takes what comes to that port from the
 //!   addresses of the cluster's machines alone. They are a set of the table `kube-mesh`, which follows the Nodes.
-//! - A packet in the tunnel is 50 bytes longer than it was: [`Router::pod_mtu`] says what fits.
+//! - Each IP family is routed by itself, over the nodes' addresses of that family, with a tunnel and a table of its own.
+//! - A packet in the tunnel is 50 bytes longer than it was, 70 in IPv6: [`Router::pod_mtu`] says what fits.
 //!
 //! # Limits
-//! - IPv4 only, as the pod network is. Ranges and addresses of IPv6 are ignored.
+//! - The pods of a node without an address of their IP family are not reached in that family. [`Router::apply`] is for IPv4 alone.
 //! - A tunnel is not encrypted, and who can send under a machine's address can send to pods: the network between the machines has to drop
 //!   forged addresses, or only machines may be on it.
 //! - Two machines should agree on whether they share a link. If only one of them sees the other on it (their netmasks differ), answers

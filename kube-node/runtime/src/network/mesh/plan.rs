@@ -1,16 +1,20 @@
 //! The desired routes of this node.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 
 use super::belief::Beliefs;
 use super::entry::{Entry, Link, Mac, Tunnel};
-use super::{Machine, MeshConfig, Mode};
+use super::machine::Peers;
+use super::{MeshConfig, Mode};
+use crate::network::family::Family;
 
-/// What the headers around a packet in the tunnel take of the link's largest packet: Ethernet, IPv4, UDP and VXLAN.
-pub(super) const OVERHEAD: u32 = 50;
+/// What the headers around a packet in the tunnel take of the link's largest packet: Ethernet, IP, UDP and VXLAN.
+fn overhead(family: Family) -> u32 {
+    if family == Family::V4 { 50 } else { 70 }
+}
 
 /// How the kernel reaches an address by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,9 +43,9 @@ pub(super) struct Plan {
 /// What there ought to be, where the link to others takes packets of up to `mtu` bytes. Nothing while this machine is none of the cluster's.
 pub(super) fn plan(
     config: &MeshConfig,
-    machines: &BTreeMap<String, Machine>,
+    machines: &Peers,
     mtu: u32,
-    mut way: impl FnMut(Ipv4Addr) -> Way,
+    mut way: impl FnMut(IpAddr) -> Way,
 ) -> Plan {
     let mut plan = Plan::default();
     let Some((own, end)) = machines.get(&config.node_name).and_then(|own| Some((own, own.ranges.first()?)))
@@ -70,22 +74,22 @@ pub(super) fn plan(
         port: config.port,
         outer: own.address,
         inner: end.network(),
-        mtu: mtu.saturating_sub(OVERHEAD),
+        mtu: mtu.saturating_sub(overhead(Family::of(own.address))),
     });
     plan
 }
 
 /// The other end has the first address of the machine's first range.
-fn through_tunnel(machine: Ipv4Addr, ranges: &[Ipv4Net]) -> Vec<Entry> {
-    let Some(end) = ranges.first().map(Ipv4Net::network) else { return Vec::new() };
+fn through_tunnel(machine: IpAddr, ranges: &[IpNet]) -> Vec<Entry> {
+    let Some(end) = ranges.first().map(IpNet::network) else { return Vec::new() };
     let mac = Mac::of(end);
     let routes = ranges.iter().map(|to| Entry::Route { to: *to, via: end, link: Link::Tunnel });
     [Entry::Neighbour { end, mac }, Entry::Forward { mac, to: machine }].into_iter().chain(routes).collect()
 }
 
 /// The largest packet of pods that fits every way on a link which takes `mtu` bytes.
-pub(super) fn pod_mtu(mode: Mode, mtu: u32) -> u32 {
-    const LEAST: u32 = 576;
-    let taken = if mode.tunnels() { OVERHEAD } else { 0 };
-    mtu.saturating_sub(taken).max(LEAST)
+pub(super) fn pod_mtu(mode: Mode, family: Family, mtu: u32) -> u32 {
+    let least = if family == Family::V4 { 576 } else { 1280 };
+    let taken = if mode.tunnels() { overhead(family) } else { 0 };
+    mtu.saturating_sub(taken).max(least)
 }

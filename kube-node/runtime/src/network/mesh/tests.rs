@@ -1,28 +1,34 @@
 //! The plan as tables: who is where, and what follows.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use jiff::Timestamp;
 
 use super::entry::{Entry, Link, Mac, Step, difference};
+use super::machine::{Peer, Peers};
 use super::plan::{Plan, Way, plan, pod_mtu};
-use super::{Machine, MeshConfig, Mode};
+use super::{MeshConfig, Mode};
+use crate::network::family::{Family, octets};
 
 /// `name address range...` in each line; this machine is `here`.
-fn machines(text: &str) -> BTreeMap<String, Machine> {
+fn machines(text: &str) -> Peers {
     let machine = |line: &str| {
         let mut words = line.split_whitespace();
         let name = words.next()?.to_owned();
         let address = words.next()?.parse().unwrap();
-        Some((name, Machine::new(address, words.map(|range| range.parse().unwrap()).collect())))
+        Some((
+            name,
+            Peer { address, ranges: words.map(|range| range.parse().unwrap()).collect(), created: None },
+        ))
     };
     text.lines().filter_map(machine).collect()
 }
 
 /// 192.0.2.0/24 is on link 2, 100.64.0.0/16 on a pipe, whatever else there is behind a router.
-fn way(address: Ipv4Addr) -> Way {
-    match address.octets() {
+fn way(address: IpAddr) -> Way {
+    match octets(address)[..] {
+        [0x20, 1, 0x0d, 0xb8, 0, 0, ..] => Way::Link(2),
         [192, 0, 2, 10] => Way::Here,
         [192, 0, 2, _] => Way::Link(2),
         [100, 64, ..] => Way::Pipe(3),
@@ -35,9 +41,10 @@ fn planned(mode: Mode, text: &str) -> Plan {
     planned_of(mode, &machines(text))
 }
 
-fn planned_of(mode: Mode, machines: &BTreeMap<String, Machine>) -> Plan {
+fn planned_of(mode: Mode, machines: &Peers) -> Plan {
     let mut config = MeshConfig::new("here");
-    (config.mode, config.cluster_cidrs) = (mode, vec!["10.1.0.0/16".parse().unwrap()]);
+    (config.mode, config.cluster_cidrs) =
+        (mode, ["10.1.0.0/16", "fd00:1::/56"].map(|range| range.parse().unwrap()).into());
     plan(&config, machines, 1500, way)
 }
 
@@ -79,6 +86,19 @@ fn a_machine_on_a_link_is_reached_directly_and_others_through_the_tunnel() {
 }
 
 #[test]
+fn ipv6_is_planned_alike() {
+    let nodes = "here 2001:db8::10 fd00:1::/64\nnear 2001:db8::11 fd00:1:0:1::/64\nfar 2001:db8:7::7 fd00:1:0:2::/64\nliar 2001:db8::12 ::/0";
+    let expected = [
+        "fd00:1:0:2:: is 0e:58:fd:00:00:03",
+        "0e:58:fd:00:00:03 is on 2001:db8:7::7",
+        "fd00:1:0:1::/64 via 2001:db8::11 on link 2",
+        "fd00:1:0:2::/64 via fd00:1:0:2:: in the tunnel",
+    ];
+    check(Mode::Auto, nodes, &expected);
+    assert_eq!(planned(Mode::Auto, nodes).tunnel.unwrap().mtu, 1430);
+}
+
+#[test]
 fn a_link_without_neighbours_takes_pods_packets_in_the_tunnel_only() {
     let two = format!("{OWN}far 100.64.0.7 10.1.2.0/24");
     let tunnel = [
@@ -99,7 +119,11 @@ fn the_tunnel_has_the_machines_own_ends() {
     );
     assert_eq!((tunnel.mtu, tunnel.vni, tunnel.port), (1450, 1, 8472));
     assert_eq!(
-        [pod_mtu(Mode::Auto, 1500), pod_mtu(Mode::Vxlan, 9001), pod_mtu(Mode::Direct, 1500)],
+        [(Mode::Auto, 1500), (Mode::Vxlan, 9001), (Mode::Direct, 1500)].map(|(mode, mtu)| pod_mtu(
+            mode,
+            Family::V4,
+            mtu
+        )),
         [1450, 8951, 1500]
     );
 }
@@ -174,7 +198,7 @@ fn route(to: &str, via: &str) -> Entry {
 
 #[test]
 fn the_difference_removes_first_and_replaces_what_is_ours() {
-    let end = Ipv4Addr::new(10, 1, 2, 0);
+    let end = IpAddr::from([10, 1, 2, 0]);
     let neighbour = Entry::Neighbour { end, mac: Mac::of(end) };
     let (moved, gone, new) = (
         route("10.1.1.0/24", "192.0.2.11"),

@@ -4,7 +4,8 @@ use std::io;
 
 use netlink_packet_core::NLM_F_DUMP;
 
-use super::{Hook, IPV4, Message, text};
+use super::{Hook, IPV4, IPV6, Message, protocol_family, text};
+use crate::network::family::Family;
 use crate::network::netlink::Socket;
 
 /// `NFPROTO_UNSPEC` and `NFPROTO_INET`.
@@ -16,7 +17,7 @@ const GET_GENERATION: u16 = 16;
 /// The headers of netlink and of netfilter.
 const HEADERS: usize = 20;
 
-/// A base chain that filters IPv4.
+/// A base chain that filters IP packets.
 #[derive(Debug)]
 pub(in crate::network) struct Chain {
     pub(in crate::network) family: u8,
@@ -27,7 +28,7 @@ pub(in crate::network) struct Chain {
     pub(in crate::network) drops: bool,
 }
 
-/// The base chains of all tables that see IPv4 coming in, passing or leaving.
+/// The base chains of all tables that see IP packets coming in, passing or leaving.
 pub(in crate::network) fn chains(socket: &Socket) -> io::Result<Vec<Chain>> {
     let mut found = Vec::new();
     let question = Message { family: ANY, ..Message::new(GET_CHAIN, Vec::new()) };
@@ -36,7 +37,7 @@ pub(in crate::network) fn chains(socket: &Socket) -> io::Result<Vec<Chain>> {
 }
 
 fn chain(message: &[u8]) -> Option<Chain> {
-    let family = *message.get(HEADERS - 4).filter(|family| [IPV4, INET].contains(family))?;
+    let family = *message.get(HEADERS - 4).filter(|family| [IPV4, IPV6, INET].contains(family))?;
     let attributes = message.get(HEADERS..)?;
     let name =
         |kind| Some(String::from_utf8_lossy(attribute(attributes, kind)?.strip_suffix(&[0])?).into_owned());
@@ -45,10 +46,10 @@ fn chain(message: &[u8]) -> Option<Chain> {
     Some(Chain { family, table: name(1)?, name: name(3)?, hook, drops: number(attributes, 5)? == 0 })
 }
 
-/// How many rules a table for IPv4 has; none if it is missing.
-pub(in crate::network) fn count_rules(socket: &Socket, table: &str) -> io::Result<usize> {
+/// How many rules a table has; none if it is missing.
+pub(in crate::network) fn count_rules(socket: &Socket, family: Family, table: &str) -> io::Result<usize> {
     let mut count = 0;
-    rules(socket, IPV4, table, |_| count += 1)?;
+    rules(socket, protocol_family(family), table, |_| count += 1)?;
     Ok(count)
 }
 

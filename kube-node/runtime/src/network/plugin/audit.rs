@@ -1,5 +1,6 @@
 //! Restores what others take away: a flushed ruleset, deleted routes, forwarding that was switched off.
 
+use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use kube_node_seam::Result;
 
 use super::{Inner, State};
 use crate::network::filter;
+use crate::network::lease::Leased;
 use crate::network::link::HostEnd;
 
 /// Between two looks at the kernel.
@@ -32,15 +34,17 @@ impl Inner {
         if state.ranges.is_empty() {
             return Ok(());
         }
-        let expected = state.applied.as_ref().map(|content| filter::rules(content).len());
-        let name = self.config.name.clone();
-        let present = self.on_host(move |host| filter::count_rules(host, &name)).await?;
-        if expected.is_some_and(|expected| expected != present) {
-            tracing::warn!(
-                table = self.config.name,
-                "nftables rules of the pod network were changed, restoring them"
-            );
-            state.applied = None;
+        for (family, content) in state.applied.clone() {
+            let name = self.config.name.clone();
+            if self.on_host(move |host| filter::count_rules(host, family, &name)).await?
+                != filter::rules(&content).len()
+            {
+                tracing::warn!(
+                    table = self.config.name,
+                    "nftables rules of the pod network were changed, restoring them"
+                );
+                state.applied.remove(&family);
+            }
         }
         self.apply(state).await?;
         self.restore_host(state).await
@@ -49,13 +53,16 @@ impl Inner {
     /// Forwarding, and the routes of the ranges and of every pod.
     pub(super) async fn restore_host(&self, state: &State) -> Result<()> {
         let settled = state.leases.iter().filter(|(_, lease)| !state.adding.contains(&lease.sandbox));
-        let ends = settled.map(|(address, lease)| HostEnd {
-            interface: self.host_interface(&lease.sandbox),
-            address,
-            gateway: lease.gateway,
-            has_ports: !lease.ports.is_empty(),
-        });
-        let (ranges, ends) = (state.ranges.clone(), ends.collect::<Vec<_>>());
+        let mut ends = BTreeMap::new();
+        for (address, lease) in settled {
+            let end = ends.entry(&lease.sandbox).or_insert_with(|| HostEnd {
+                interface: self.host_interface(&lease.sandbox),
+                addresses: Vec::new(),
+                has_ports: !lease.ports.is_empty(),
+            });
+            end.addresses.push(Leased { address, gateway: lease.gateway });
+        }
+        let (ranges, ends) = (state.ranges.clone(), ends.into_values().collect::<Vec<_>>());
         self.on_host(move |host| host.restore(&ranges, &ends)).await
     }
 }
