@@ -1,5 +1,6 @@
 //! Integration tests.
 
+mod cni;
 mod cri;
 mod embedded;
 mod fake;

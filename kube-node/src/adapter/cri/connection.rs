@@ -9,6 +9,7 @@ use super::CriConfig;
 use super::error::call;
 use super::watch::{self, Listing};
 use crate::Result;
+use crate::adapter::cni::CniServer;
 use crate::seam::RuntimeEvent;
 
 /// Events a slow subscriber may be behind before it is told that it lost some.
@@ -21,6 +22,7 @@ const EVENTS: usize = 1024;
 pub struct CriRuntime {
     inner: Arc<Inner>,
     config: Arc<CriConfig>,
+    pub(super) cni: Option<CniServer>,
 }
 
 #[derive(Debug)]
@@ -55,7 +57,14 @@ impl CriRuntime {
         let (events, _) = broadcast::channel(EVENTS);
         let watching = tokio::spawn(watch::watch(client.clone(), events.clone(), known));
         let inner = Inner { client, events, _watching: AbortOnDropHandle::new(watching) };
-        Ok(Self { inner: Arc::new(inner), config: Arc::default() })
+        Ok(Self { inner: Arc::new(inner), config: Arc::default(), cni: None })
+    }
+
+    /// Tells the network behind the runtime's CNI plugin the node's pod CIDRs and the labels of new pods. The runtime's network is ready
+    /// only when that one is.
+    #[must_use]
+    pub fn with_cni_server(self, server: CniServer) -> Self {
+        Self { cni: Some(server), ..self }
     }
 
     /// The same runtime with these settings instead of [`CriConfig::default`]; clones made before keep theirs.

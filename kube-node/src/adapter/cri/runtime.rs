@@ -23,10 +23,17 @@ impl Runtime for CriRuntime {
     async fn info(&self) -> Result<RuntimeInfo> {
         let version = self.client().version(v1::VersionRequest::default()).await.map_err(call)?;
         let status = self.client().status(v1::StatusRequest::default()).await.map_err(call)?;
-        Ok(info(version, status.status.unwrap_or_default().conditions))
+        let info = info(version, status.status.unwrap_or_default().conditions);
+        let Some(cni) = self.cni.as_ref().filter(|_| info.ready && info.network_ready) else {
+            return Ok(info);
+        };
+        let network = cni.network().ready().await?;
+        let reason = if network.ready { String::new() } else { "NetworkPluginNotReady".to_owned() };
+        Ok(RuntimeInfo { network_ready: network.ready, reason, message: network.message, ..info })
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
+        let _expected = self.cni.as_ref().map(|cni| cni.expect(config));
         let driver = self.cgroup_driver().await?;
         let request = v1::RunPodSandboxRequest {
             config: Some(self.sandbox_config(config, driver)),
@@ -219,6 +226,9 @@ impl Runtime for CriRuntime {
     }
 
     async fn set_pod_cidrs(&self, cidrs: &[ipnet::IpNet]) -> Result<()> {
+        if let Some(cni) = &self.cni {
+            cni.network().configure(cidrs).await?;
+        }
         let pod_cidr = cidrs.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let network_config = Some(v1::NetworkConfig { pod_cidr });
         let runtime_config = Some(v1::RuntimeConfig { network_config });

@@ -3,9 +3,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a failed test")]
 
+mod cni;
 mod confinement;
 mod container;
 mod devices;
+mod dual_stack;
 mod exec;
 mod isolation;
 mod mesh;

@@ -12,18 +12,18 @@ use kube_node::seam::{NetworkPlugin, PodNetwork, PortMapping, Protocol, Runtime,
 use super::node::{HostNetwork, Node, in_network, skip};
 
 /// Serves one connection in a network namespace: answers with the peer's address.
-fn serve(netns: &Path) -> (u16, std::thread::JoinHandle<()>) {
-    let listener = in_network(netns, || TcpListener::bind("0.0.0.0:0").unwrap()).join().unwrap();
+pub(super) fn serve(netns: &Path) -> (u16, std::thread::JoinHandle<()>) {
+    let listener = in_network(netns, || TcpListener::bind("[::]:0").unwrap()).join().unwrap();
     let port = listener.local_addr().unwrap().port();
     let server = std::thread::spawn(move || {
         let (mut socket, peer) = listener.accept().unwrap();
-        socket.write_all(peer.ip().to_string().as_bytes()).unwrap();
+        socket.write_all(peer.ip().to_canonical().to_string().as_bytes()).unwrap();
     });
     (port, server)
 }
 
 /// Connects from a network namespace and returns the answer: whom the server saw.
-fn ask(netns: &Path, address: IpAddr, port: u16) -> String {
+pub(super) fn ask(netns: &Path, address: IpAddr, port: u16) -> String {
     let ask = move || {
         let mut socket =
             TcpStream::connect_timeout(&SocketAddr::new(address, port), std::time::Duration::from_secs(10))
@@ -84,7 +84,7 @@ async fn root_a_host_port_leads_into_the_pod() {
     node.finish().await;
 }
 
-fn pod(name: &str, netns: &Path) -> PodNetwork {
+pub(super) fn pod(name: &str, netns: &Path) -> PodNetwork {
     PodNetwork {
         sandbox: SandboxId(name.into()),
         netns: netns.to_owned(),
@@ -213,7 +213,7 @@ async fn a_network_without_a_range_is_not_ready() {
     let network = RoutedNetwork::open(NetworkConfig::new(dir.path().to_owned())).unwrap();
     assert!(!network.ready().await.unwrap().ready);
     assert!(network.configure(&["10.0.0.0/31".parse().unwrap()]).await.is_err());
-    assert!(network.configure(&["fd00::/64".parse().unwrap()]).await.is_err());
+    assert!(network.configure(&["fd00::/127".parse().unwrap()]).await.is_err());
 }
 
 #[tokio::test]

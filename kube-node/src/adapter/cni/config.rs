@@ -1,0 +1,59 @@
+//! The settings of the CNI adapter.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::{Error, Result};
+
+/// Settings of [`CniNetwork`](super::CniNetwork).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CniConfig {
+    /// Where attachments are cached between `ADD` and `DEL`. Must survive restarts, and belong to this network alone.
+    pub cache_dir: PathBuf,
+    /// The directory of network configurations; it need not exist yet. Default: `/etc/cni/net.d`.
+    pub conf_dir: PathBuf,
+    /// The directories of plugin binaries, in search order. Default: `/opt/cni/bin`.
+    pub bin_dirs: Vec<PathBuf>,
+    /// How long one plugin may run before it is killed; for `STATUS` at most 5 s. Default: 60 s.
+    pub plugin_timeout: Duration,
+    /// The interval of garbage collection. Default: 60 s.
+    pub gc_period: Duration,
+}
+
+impl CniConfig {
+    /// The defaults, with the cache in `cache_dir`.
+    #[must_use]
+    pub fn new(cache_dir: impl Into<PathBuf>) -> Self {
+        Self {
+            cache_dir: cache_dir.into(),
+            conf_dir: "/etc/cni/net.d".into(),
+            bin_dirs: vec!["/opt/cni/bin".into()],
+            plugin_timeout: Duration::from_secs(60),
+            gc_period: Duration::from_secs(60),
+        }
+    }
+
+    /// Checks the values.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] with the field's name.
+    pub fn validate(&self) -> Result<()> {
+        if self.bin_dirs.is_empty() || std::env::join_paths(&self.bin_dirs).is_err() {
+            return Err(Error::Invalid("bin_dirs: expected one or more paths without colons".into()));
+        }
+        if self.plugin_timeout.is_zero() || self.gc_period.is_zero() {
+            return Err(Error::Invalid("plugin_timeout and gc_period must be more than zero".into()));
+        }
+        Ok(())
+    }
+
+    /// A client whose plugins get no more than `limit`.
+    pub(super) fn client(&self, limit: Duration) -> cni_client::Client {
+        cni_client::Client::new(cni_client::Config {
+            plugin_dirs: self.bin_dirs.clone(),
+            cache_dir: self.cache_dir.clone(),
+            plugin_timeout: self.plugin_timeout.min(limit),
+        })
+    }
+}

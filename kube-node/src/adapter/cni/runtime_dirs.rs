@@ -1,0 +1,69 @@
+//! Where a CRI runtime looks for CNI plugins and their configuration.
+
+use std::path::{Path, PathBuf};
+
+use cri_client::v1;
+use serde_json::Value;
+
+use crate::{Error, Result};
+
+/// The CNI settings of a CRI runtime, as far as it reports them. containerd does; CRI-O does not.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RuntimeDirs {
+    /// The directory of network configurations.
+    pub conf_dir: Option<PathBuf>,
+    /// The directories of plugin binaries.
+    pub bin_dirs: Vec<PathBuf>,
+    /// Whether the runtime writes a configuration itself, from a template.
+    pub has_template: bool,
+}
+
+impl RuntimeDirs {
+    /// Asks the runtime that listens on `socket`.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if it does not answer.
+    pub async fn ask(socket: &Path) -> Result<Self> {
+        let down = |error: cri_client::Error| Error::Unavailable {
+            what: "container runtime",
+            reason: error.to_string(),
+        };
+        let client =
+            cri_client::Client::connect(socket, cri_client::Config::default()).await.map_err(down)?;
+        let status = client.status(v1::StatusRequest { verbose: true }).await.map_err(down)?;
+        Ok(Self::parse(status.info.get("config").map_or("", String::as_str)))
+    }
+
+    fn parse(config: &str) -> Self {
+        let config: Value = serde_json::from_str(config).unwrap_or_default();
+        let cni = &config["cni"];
+        let path = |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(PathBuf::from);
+        // containerd 2.1 replaced the single directory by a list.
+        let bin_dirs = cni["binDirs"].as_array().into_iter().flatten().chain([&cni["binDir"]]);
+        Self {
+            conf_dir: path(&cni["confDir"]),
+            bin_dirs: bin_dirs.filter_map(path).collect(),
+            has_template: path(&cni["confTemplate"]).is_some(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_and_new_containerd_are_read() {
+        let old = RuntimeDirs::parse(r#"{"cni": {"binDir": "/b", "confDir": "/c", "confTemplate": "/t"}}"#);
+        assert_eq!(
+            old,
+            RuntimeDirs { conf_dir: Some("/c".into()), bin_dirs: vec!["/b".into()], has_template: true }
+        );
+        let new = RuntimeDirs::parse(
+            r#"{"cni": {"binDir": "", "binDirs": ["/b"], "confDir": "/c", "confTemplate": ""}}"#,
+        );
+        assert_eq!(new, RuntimeDirs { has_template: false, ..old });
+        assert_eq!(RuntimeDirs::parse(""), RuntimeDirs::default());
+    }
+}

@@ -1,0 +1,40 @@
+//! The CNI adapter over the reference plugins.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use kube_node::adapter::cni::{CniConfig, CniNetwork};
+use kube_node::testing::{NetworkHarness, network_checks};
+use serde_json::json;
+
+use super::node::{HostNetwork, skip};
+
+const PLUGINS: &str = "/usr/lib/cni";
+
+#[tokio::test]
+async fn root_the_reference_plugins_pass_the_contract_suite() {
+    if skip() || !Path::new(PLUGINS).join("ptp").exists() {
+        std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: it needs root and the CNI plugins\n")
+            .unwrap();
+        return;
+    }
+    for kind in ["ptp", "bridge"] {
+        let (dir, host, pods) =
+            (tempfile::tempdir().unwrap(), HostNetwork::new(), [HostNetwork::new(), HostNetwork::new()]);
+        crate::cni::install(
+            dir.path(),
+            kind,
+            &format!("exec nsenter --net={} {PLUGINS}/{kind}", host.path.display()),
+        );
+        let plugin = json!({"type": kind, "capabilities": {"ipRanges": true}, "ipam": {"type": "host-local", "dataDir": dir.path()}});
+        let list = json!({"cniVersion": "1.0.0", "name": "net", "plugins": [plugin]});
+        std::fs::write(dir.path().join("10.conflist"), list.to_string()).unwrap();
+        let mut config = CniConfig::new(dir.path());
+        (config.conf_dir, config.bin_dirs) = (dir.path().into(), vec![dir.path().into(), PLUGINS.into()]);
+        let network = Arc::new(CniNetwork::new(config).unwrap());
+        network_checks().run(&NetworkHarness::new(network, pods.each_ref().map(|pod| &pod.path))).await;
+        let mut files =
+            std::fs::read_dir(dir.path().join("net")).unwrap().map(|file| file.unwrap().file_name());
+        assert!(!files.any(|name| name.to_string_lossy().starts_with("10.")), "{kind} leaked an address");
+    }
+}
