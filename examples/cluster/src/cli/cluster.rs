@@ -1,11 +1,13 @@
 //! The whole cluster in one process: each role as the crate has it, in the order in which they need each other.
 
 mod clean;
+mod cni_plugin;
 mod command;
 mod control_plane;
 mod demo_app;
 mod dns;
 mod doctor;
+mod families;
 mod flags;
 mod group;
 mod host;
@@ -19,8 +21,9 @@ mod mesh;
 mod metrics;
 mod node;
 mod objects;
+mod pod_network;
 mod ranges;
-mod record;
+pub(crate) mod record;
 mod reports;
 mod self_check;
 mod server;
@@ -39,6 +42,7 @@ use crate::cli::progress::Progress;
 use crate::cli::state_dir::{StateDir, make_private};
 use crate::cli::{Failure, demo, programs, role_logs, roles};
 pub use command::Command;
+pub use families::SecondFamily;
 pub use flags::{Flags, Runtime, Store};
 pub use kubelet_flags::KubeletFlags;
 use lifecycle::Parts;
@@ -49,6 +53,9 @@ pub fn main() -> ExitCode {
     // This executable is also the supervisor of each pod and the program in the demo image.
     kube_node::shim::maybe_run();
     demo::maybe_run();
+    if let Some(exit) = cni_plugin::maybe_run() {
+        return exit;
+    }
     if let Some(program) = programs::started_as() {
         return program();
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use ipnet::IpNet;
 use kube_netproxy::policy::{Gate, NewPod};
-use kube_node::seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork};
+use kube_node::seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, SandboxId};
 use kube_node::{Error, Result};
 
 /// Another pod network, whose [`add`](NetworkPlugin::add) also waits at a gate.
@@ -57,5 +57,9 @@ impl NetworkPlugin for GatedNetwork {
 
     async fn ready(&self) -> Result<NetworkReady> {
         self.network.ready().await
+    }
+
+    async fn gc(&self, valid: &[SandboxId]) -> Result<()> {
+        self.network.gc(valid).await
     }
 }

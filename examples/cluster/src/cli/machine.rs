@@ -59,6 +59,24 @@ pub(crate) fn find_node_ip() -> IpAddr {
     routed.filter(|address| !address.is_unspecified()).or_else(first).unwrap_or(IpAddr::from([127, 0, 0, 1]))
 }
 
+/// The node's address where IPv6 is the cluster's primary family.
+pub(crate) fn node_ipv6() -> Option<IpAddr> {
+    let pinned = *NODE_IP.lock();
+    pinned.filter(IpAddr::is_ipv6).or_else(find_node_ipv6)
+}
+
+/// The source address of the default IPv6 route, else the first routable IPv6 address. Sends nothing.
+pub(crate) fn find_node_ipv6() -> Option<IpAddr> {
+    let routed = || {
+        let socket = UdpSocket::bind("[::]:0")?;
+        socket.connect("[2001:db8:ffff::1]:9")?;
+        socket.local_addr()
+    };
+    let host = HostNetwork::read().ok()?;
+    let routed = routed().ok().map(|address| address.ip()).filter(|address| host.has(*address));
+    routed.or_else(|| host.first_ipv6_address().map(IpAddr::V6))
+}
+
 /// A fact about the machine as it changes, for as long as somebody listens. `read` must be quick; where it has no answer the last one stays.
 pub(crate) fn follow<T>(read: impl Fn() -> Option<T> + Send + 'static) -> watch::Receiver<T>
 where

@@ -2,6 +2,7 @@
 //! interface over TLS.
 
 pub(crate) mod images;
+mod network;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,14 +23,15 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 pub use self::images::ImageFlags;
+pub use self::network::CniFlags;
 use crate::cli::{Failure, demo_image};
 
-/// The embedded runtime over `dir`, with its pod network and the demo image.
+/// The embedded runtime over `dir`, with the pod network of its last start and the demo image.
 ///
 /// # Errors
 /// Without root, or if the folder can't be used.
 pub async fn open_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<EmbeddedRuntime, Failure> {
-    open_embedded_with(dir, Arc::new(pod_network(dir, cluster_cidrs)?)).await
+    open_embedded_with(dir, network::last_used(dir, cluster_cidrs)?).await
 }
 
 /// The same with another pod network.
@@ -103,7 +105,8 @@ pub async fn serve_kubelet_as(
 }
 
 fn anywhere(port: u16) -> SocketAddr {
-    SocketAddr::from(([0, 0, 0, 0], port))
+    let has_ipv6 = std::net::UdpSocket::bind(("::", 0)).is_ok();
+    if has_ipv6 { SocketAddr::from(([0_u16; 8], port)) } else { SocketAddr::from(([0, 0, 0, 0], port)) }
 }
 
 /// The certificate that clients see.

@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use super::group::CertificateKey;
 use super::join::{self, TokenCommand};
 use super::service::ServiceCommand;
-use super::{Flags, Runtime};
-use crate::cli::node_role::ImageFlags;
+use super::{Flags, Runtime, SecondFamily, families};
+use crate::cli::node_role::{CniFlags, ImageFlags};
 use crate::cli::{Failure, machine};
 
 /// A whole Kubernetes cluster in one process, which further machines can join.
@@ -74,9 +74,13 @@ pub(super) struct JoinFlags {
     /// This node's name [default: the host name].
     #[arg(long, value_name = "NAME")]
     pub(super) node_name: Option<String>,
-    /// The node's IP address, reachable from other machines [default: the source address of the default route].
-    #[arg(long, value_name = "IP")]
+    #[command(flatten)]
+    pub(super) second_family: SecondFamily,
+    /// The node's IP address, reachable from other machines, or for dual stack two [default: the source address of the default route].
+    #[arg(long, value_parser = families::first::<IpAddr>, value_name = "IP[,IP]")]
     pub(super) node_ip: Option<IpAddr>,
+    #[command(flatten)]
+    pub(super) network: CniFlags,
     /// The container runtime: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
     #[arg(long, value_name = "RUNTIME")]
     pub(super) runtime: Option<Runtime>,

@@ -105,6 +105,7 @@ async fn builder(
     let (modes, encryption) = (flags.authorization_mode.clone(), flags.encryption.open().await?);
     let builder = Cluster::builder().without_controllers().without_scheduler().api_config(|config| {
         (config.service_cidr, config.pack_objects) = (flags.service_cidr, true);
+        config.secondary_service_cidr = flags.second_family.service_cidr;
         (config.advertise_address, config.advertise_port) = (flags.advertise_address(), flags.secure_port);
         config.service_account_key = Some(pki.service_account_key().into());
     });
@@ -164,7 +165,7 @@ async fn controllers(
 ) -> Result<(), Failure> {
     let config = kube_ctrl::Config {
         root_ca: control_plane.pki.ca_pem().into(),
-        cluster_cidr: flags.cluster_cidr.to_string(),
+        cluster_cidr: super::families::joined(&flags.cluster_cidrs()),
         ..kube_ctrl::Config::default()
     };
     make_class(&control_plane.admin()).await?;

@@ -23,7 +23,9 @@ pub(super) async fn deploy(client: &Client, runtime: &Runtime) -> Result<String,
     objects::create(&services, service()).await?;
     let service = services.get("demo").await?;
     let address = service.data.pointer("/spec/clusterIP").and_then(Value::as_str);
-    Ok(address.ok_or("the Service demo has no cluster IP")?.to_owned())
+    let address = address.ok_or("the Service demo has no cluster IP")?;
+    // As the host of a URL.
+    Ok(if address.contains(':') { format!("[{address}]") } else { address.to_owned() })
 }
 
 fn deployment(runtime: &Runtime) -> Value {
@@ -112,7 +114,7 @@ fn reason(status: &Value) -> String {
 
 /// One request on a connection of its own, since a connection stays with one pod.
 async fn ask(address: &str) -> Result<String, Failure> {
-    let stream = TcpStream::connect((address, 80)).await?;
+    let stream = TcpStream::connect(format!("{address}:80")).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     let request = http::Request::get("/").header("host", address).body(String::new())?;

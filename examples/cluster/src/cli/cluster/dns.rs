@@ -26,8 +26,11 @@ const SERVICE_INDEX: u32 = 10;
 
 /// Where pods ask; nowhere on a machine without an address that they could reach.
 pub(super) fn address(flags: &Flags) -> Option<IpAddr> {
-    let IpAddr::V4(node_ip) = flags.node_ip() else { return None };
-    if node_ip.is_loopback() { None } else { nth(flags.service_cidr, SERVICE_INDEX) }
+    if flags.node_ip().is_loopback() || !flags.node_ip_is_primary() {
+        None
+    } else {
+        nth(flags.service_cidr, SERVICE_INDEX)
+    }
 }
 
 /// Serves cluster DNS behind the Service `kube-system/kube-dns`; the Service's address. A node without an address that pods could
@@ -39,10 +42,13 @@ pub(super) async fn start(
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<Option<IpAddr>, Failure> {
-    let IpAddr::V4(node_ip) = flags.node_ip() else {
-        progress.say("  the node IP is IPv6: pods get no cluster DNS (see --node-ip)");
+    let node_ip = flags.node_ip();
+    if !flags.node_ip_is_primary() {
+        progress.say(
+            "  the node IP and the Service CIDR differ in IP family: pods get no cluster DNS (see --node-ip)",
+        );
         return Ok(None);
-    };
+    }
     if node_ip.is_loopback() {
         progress.say("  this machine has only a loopback address: pods get no cluster DNS (see --node-ip)");
         return Ok(None);
@@ -77,7 +83,7 @@ pub(super) async fn serve(
     let udp = UdpSocket::bind((node_ip, PORT)).await.map_err(taken)?;
     let tcp = TcpListener::bind((node_ip, PORT)).await.map_err(taken)?;
     // Whoever else reaches the node gets no answer: it would be a resolver for the whole network.
-    let clients = vec![flags.cluster_cidr, node_ip.into(), LOOPBACK];
+    let clients = [flags.cluster_cidrs(), vec![node_ip.into(), LOOPBACK]].concat();
     let config = dns::Config { clients, ..dns::Config::default() };
     let upstreams = machine::follow(|| Some(settings::of_machine()));
     // Pods of machines without a server of their own come under these machines' addresses.

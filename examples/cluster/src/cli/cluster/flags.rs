@@ -9,11 +9,11 @@ use kube_api::auth::AuthorizationMode;
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::network::mesh::Mode;
 
-use super::{KubeletFlags, TypedRanges};
+use super::{KubeletFlags, SecondFamily, TypedRanges, families};
 use crate::cli::encryption::EncryptionFlags;
 use crate::cli::etcd::EtcdFlags;
 use crate::cli::machine;
-use crate::cli::node_role::ImageFlags;
+use crate::cli::node_role::{CniFlags, ImageFlags};
 
 /// A whole Kubernetes cluster in one process.
 ///
@@ -25,6 +25,9 @@ pub struct Flags {
     /// Which ranges were typed. First, since reading a flag takes it out of the matches.
     #[command(flatten)]
     pub typed_ranges: TypedRanges,
+    /// The second values of flags that take one for each IP family. Also before those flags.
+    #[command(flatten)]
+    pub second_family: SecondFamily,
     /// Directory for all state: certificates, store, images, containers.
     #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -67,21 +70,24 @@ pub struct Flags {
     /// Number of simulated nodes in addition to the real one.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub nodes: usize,
-    /// The pod CIDR; each node gets a /24 of it. The first start replaces a default CIDR that overlaps a host network; later
-    /// starts remember all three CIDRs.
-    #[arg(long, default_value = "10.244.0.0/16", value_name = "CIDR")]
+    /// The pod CIDR, or for dual stack two, the primary IP family's first; each node gets a /24 or /64. The first start replaces a
+    /// default CIDR that overlaps a host network; later starts remember all CIDRs.
+    #[arg(long, default_value = "10.244.0.0/16", value_parser = families::first::<IpNet>, value_name = "CIDR[,CIDR]")]
     pub cluster_cidr: IpNet,
-    /// The Service CIDR.
-    #[arg(long, default_value = "10.96.0.0/12", value_name = "CIDR")]
+    /// The Service CIDR, or two, in the IP families of --cluster-cidr.
+    #[arg(long, default_value = "10.96.0.0/12", value_parser = families::first::<IpNet>, value_name = "CIDR[,CIDR]")]
     pub service_cidr: IpNet,
     /// The CIDR for Services of type LoadBalancer. Its addresses are reachable on the cluster's machines, and from hosts with a
-    /// route to one of them.
+    /// route to one of them. If IPv6 is the primary family, the default is fd00:10:112::/112.
     #[arg(long, default_value = "10.112.0.0/24", value_name = "CIDR")]
     pub load_balancer_cidr: IpNet,
     /// How to reach pods on other nodes: auto (direct routes on a shared link, otherwise VXLAN), direct, vxlan, or none if
     /// routing is managed externally.
     #[arg(long, default_value_t, value_name = "WAY")]
     pub pod_network: Mode,
+    /// CNI plugins instead of the built-in pod network.
+    #[command(flatten)]
+    pub network: CniFlags,
     /// Do not add rules for pod interfaces to Docker's, ufw's or firewalld's; print the commands instead.
     #[arg(long)]
     pub no_firewall_rules: bool,
@@ -94,9 +100,9 @@ pub struct Flags {
     /// Which objects are encrypted in the store.
     #[command(flatten)]
     pub encryption: EncryptionFlags,
-    /// The node's IP address, reachable from other machines [default: the source address of the default route, updated when it
-    /// changes].
-    #[arg(long, value_name = "IP")]
+    /// The node's IP address, reachable from other machines, or for dual stack two [default: the source address of the default
+    /// route, updated when it changes].
+    #[arg(long, value_parser = families::first::<IpAddr>, value_name = "IP[,IP]")]
     pub node_ip: Option<IpAddr>,
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler as static pods from DATA_DIR/manifests, instead of in
     /// this process.
@@ -189,7 +195,7 @@ impl Flags {
 
     /// Whether rules are added to the machine's firewall: only for interfaces that are ours.
     pub(super) fn manages_firewall(&self) -> bool {
-        !self.no_firewall_rules && self.runtime() == Runtime::Embedded
+        !self.no_firewall_rules && self.has_built_in_network()
     }
 
     /// Where the administrator's kubeconfig goes.
@@ -204,7 +210,8 @@ impl Flags {
 
     /// This machine's address.
     pub fn node_ip(&self) -> IpAddr {
-        self.node_ip.unwrap_or_else(machine::node_ip)
+        let ipv6 = || self.service_cidr.addr().is_ipv6().then(machine::node_ipv6).flatten();
+        self.node_ip.or_else(ipv6).unwrap_or_else(machine::node_ip)
     }
 
     /// The address at which other machines reach the API server.

@@ -42,7 +42,9 @@ pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> 
         &host,
     ];
     let service_ip = nth(flags.service_cidr, 1).ok_or("the Service CIDR has no addresses")?;
-    let ips = [flags.advertise_address(), flags.node_ip(), IpAddr::from([127, 0, 0, 1]), service_ip];
+    let ips =
+        [vec![flags.advertise_address()], flags.node_ips(), vec![IpAddr::from([127, 0, 0, 1]), service_ip]]
+            .concat();
     Ok(pki.server("apiserver", "kube-apiserver", &names, &ips)?)
 }
 
@@ -63,8 +65,8 @@ pub(super) fn front_proxy(pki: &Pki) -> Result<(FrontProxies, Identity), Failure
 }
 
 /// What the kubelet serves with.
-pub(super) fn kubelet_serving(pki: &Pki, node: &str, ip: IpAddr) -> Result<Identity, Failure> {
-    Ok(pki.server("kubelet", &format!("system:node:{node}"), &[node], &[ip])?)
+pub(super) fn kubelet_serving(pki: &Pki, node: &str, ips: &[IpAddr]) -> Result<Identity, Failure> {
+    Ok(pki.server("kubelet", &format!("system:node:{node}"), &[node], ips)?)
 }
 
 /// Writes the administrator's kubeconfig.
@@ -90,7 +92,7 @@ pub(super) fn write_all(flags: &Flags) -> Result<(), Failure> {
     api_server(flags, &pki)?;
     kubelet_client(&pki)?;
     front_proxy(&pki)?;
-    kubelet_serving(&pki, &node, flags.node_ip())?;
+    kubelet_serving(&pki, &node, &flags.node_ips())?;
     write_admin(flags, &pki)?;
     for (file, user) in CLIENTS {
         write(flags, &pki, file, &Subject::new(user), &flags.data_dir.join(format!("{file}.kubeconfig")))?;

@@ -43,13 +43,13 @@ pub(super) async fn start(
     if flags.gateway_api {
         gateway_api(&admin).await?;
     }
-    let fallback = control_plane.pki.server("ingress", "ingress", &["localhost"], &[flags.node_ip()])?;
+    let fallback = control_plane.pki.server("ingress", "ingress", &["localhost"], &flags.node_ips())?;
     let config = Config {
         classless: true,
         gateways: true,
         announce: true,
         gateway_endpoint: gateway_endpoint(flags, &admin).await?,
-        addresses: vec![flags.node_ip()],
+        addresses: flags.node_ips(),
         fallback: Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem }),
         ..Config::default()
     };

@@ -14,14 +14,18 @@ use crate::cli::{Failure, machine};
 /// Settings for this machine's part, whatever its node is called.
 pub(super) fn config(flags: &Flags, node: &str) -> MeshConfig {
     let mut config = MeshConfig::new(node);
-    (config.mode, config.cluster_cidrs) = (flags.pod_network, vec![flags.cluster_cidr]);
-    config.masquerade = matches!(flags.runtime(), Runtime::Cri(_));
+    (config.mode, config.cluster_cidrs) = (flags.pod_network, flags.cluster_cidrs());
+    config.masquerade = matches!(flags.runtime(), Runtime::Cri(_)) || flags.network.is_on();
     config
 }
 
 /// The largest packet of pods here.
 pub(super) fn mtu(flags: &Flags) -> Result<u32, Failure> {
-    Ok(Router::new(config(flags, ""))?.pod_mtu(flags.node_ip())?)
+    let router = Router::new(config(flags, ""))?;
+    Ok(flags
+        .node_ips()
+        .into_iter()
+        .try_fold(u32::MAX, |least, address| router.pod_mtu(address).map(|mtu| mtu.min(least)))?)
 }
 
 /// Keeps the ways to the pods of all other machines; their addresses. `client` has to see all nodes, as a service proxy does. Where pods are simulated or
@@ -38,10 +42,7 @@ pub(super) async fn start(
     }
     let mesh = Mesh::new(client, config(flags, node))?;
     let (ready, others) = (mesh.ready(), mesh.others());
-    crate::cli::reach::proxy::bypass(
-        [flags.cluster_cidr, flags.service_cidr, flags.load_balancer_cidr],
-        mesh.others(),
-    );
+    crate::cli::reach::proxy::bypass([flags.cluster_cidrs(), flags.proxied_cidrs()].concat(), mesh.others());
     parts.spawn("pod network", mesh.run(parts.shutdown.clone()));
     until(ready).await?;
     progress.ready("pod network", &format!("routes to other machines: {}", flags.pod_network));

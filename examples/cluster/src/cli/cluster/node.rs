@@ -8,16 +8,15 @@ use kube::Client;
 use kube_netproxy::policy::{Enforcer, EnforcerConfig, Gate};
 use kube_netproxy::{Dataplane, HealthPorts, Nftables, Proxy, Userspace, UserspaceConfig};
 use kube_node::runtime::fake::FakeRuntime;
-use kube_node::seam::{NetworkPlugin, Runtime as Seam, SandboxFilter};
+use kube_node::seam::{Runtime as Seam, SandboxFilter};
 use kube_node::{Agent, Clock, Files};
 use tokio::sync::watch;
 
 use super::control_plane::{ControlPlane, until};
 use super::server::Server;
-use super::{Flags, Parts, Runtime, dns, host, hosted, identities, mesh};
+use super::{Flags, Parts, Runtime, dns, host, hosted, identities, mesh, pod_network};
 use crate::Node;
-use crate::cli::gated_network::GatedNetwork;
-use crate::cli::node_role::{open_cri, pod_network_with, serve_kubelet};
+use crate::cli::node_role::{open_cri, serve_kubelet};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, demo_image, machine, rights, volumes};
 
@@ -42,8 +41,8 @@ pub(super) async fn start(
     if flags.runtime() == Runtime::Fake {
         config.files = Files::Skip;
     }
-    run_agent(flags, control_plane, runtime, config, parts).await?;
-    progress.ready("kubelet", &format!("node {node} is Ready"));
+    let state = run_agent(flags, control_plane, runtime, config, parts).await?;
+    progress.ready("kubelet", &format!("node {node} {state}"));
     for n in 0..flags.nodes {
         let Server::Inside(cluster) = &control_plane.api else { break };
         let mut config = agent_config(&flags.data_dir, &format!("fake-{n}"), IpAddr::from([192, 0, 2, 1]));
@@ -142,12 +141,7 @@ pub(super) async fn open_runtime(
 ) -> Result<Arc<dyn Seam>, Failure> {
     Ok(match flags.runtime() {
         Runtime::Embedded => {
-            let network =
-                Arc::new(pod_network_with(&flags.data_dir, &[flags.cluster_cidr], mesh::mtu(flags)?)?);
-            let network: Arc<dyn NetworkPlugin> = match gate {
-                Some(gate) => Arc::new(GatedNetwork::new(network, gate)),
-                None => network,
-            };
+            let network = pod_network::embedded(flags, gate).await?;
             let (runtime, images) = flags.images.open_embedded(&flags.data_dir, network).await?;
             serve_images(images, parts);
             if flags.static_pods {
@@ -163,10 +157,13 @@ pub(super) async fn open_runtime(
         }
         Runtime::Cri(socket) => {
             let runtime = open_cri(&socket, flags.cgroup_driver).await?;
+            let runtime = pod_network::beside_cri(flags, runtime, gate, parts)?;
             serve_images(flags.images.beside_cri(&flags.data_dir, &runtime)?, parts);
             let info = runtime.info().await?;
             progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));
-            if !info.network_ready {
+            if flags.has_built_in_network() {
+                progress.ready("pod network", "built in, as the runtime's CNI plugin");
+            } else if !info.network_ready {
                 progress
                     .say(&format!("  it has no pod network yet, for which the node waits: {}", info.message));
             }
@@ -200,7 +197,7 @@ pub(super) async fn run_agent(
     runtime: Arc<dyn Seam>,
     config: kube_node::Config,
     parts: &mut Parts,
-) -> Result<(), Failure> {
+) -> Result<&'static str, Failure> {
     let client = control_plane.client(&format!("system:node:{}", config.node_name), &["system:nodes"]);
     let (name, is_served) = (config.node_name.clone(), config.kubelet_port > 0);
     let mut agent = Agent::new(client, runtime, Vec::new(), Clock::system(), config)?;
@@ -216,7 +213,7 @@ pub(super) async fn run_agent(
         agent.run(shutdown).await;
         Ok::<_, Failure>(())
     });
-    until(ready).await
+    pod_network::until_up(flags, ready).await
 }
 
 /// Serves logs, commands and ports to the API server.
@@ -227,7 +224,7 @@ async fn serve_agent(
     agent: &Agent,
     parts: &mut Parts,
 ) -> Result<(), Failure> {
-    let identity = identities::kubelet_serving(&control_plane.pki, node, flags.node_ip())?;
+    let identity = identities::kubelet_serving(&control_plane.pki, node, &flags.node_ips())?;
     let (ca, shutdown) = (control_plane.pki.ca_pem(), parts.shutdown.clone());
     let served = serve_kubelet(agent, &identity, ca, flags.kubelet_port, shutdown).await?;
     parts.spawn("kubelet server", async move {
@@ -246,9 +243,9 @@ pub(super) async fn proxy(
 ) -> Result<(), Failure> {
     let config = kube_netproxy::Config {
         node_name: node.into(),
-        node_ips: vec![flags.node_ip()],
-        cluster_cidrs: vec![flags.cluster_cidr],
-        service_cidrs: vec![flags.service_cidr, flags.load_balancer_cidr],
+        node_ips: flags.node_ips(),
+        cluster_cidrs: flags.cluster_cidrs(),
+        service_cidrs: flags.proxied_cidrs(),
         ..kube_netproxy::Config::default()
     };
     let (dataplane, detail): (Arc<dyn Dataplane>, _) = match machine::is_root() {
@@ -258,7 +255,7 @@ pub(super) async fn proxy(
     let proxy = Proxy::new(client, dataplane, config)
         .with_node()
         .sparing(host::spared(flags))
-        .with_health_checks(HealthPorts::new(vec![flags.node_ip()], HEALTH_PATIENCE));
+        .with_health_checks(HealthPorts::new(flags.node_ips(), HEALTH_PATIENCE));
     let mut status = proxy.status();
     parts.spawn("kube-proxy", proxy.run(parts.shutdown.clone()));
     status.wait_for(|status| status.ready).await?;

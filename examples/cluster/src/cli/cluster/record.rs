@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::cli::{Failure, kubeconfig};
 
-pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
+pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
     let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     match std::fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -17,13 +17,13 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failur
     }
 }
 
-pub(super) fn write(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
+pub(crate) fn write(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
     let text = serde_json::to_string_pretty(value)?;
     Ok(kubeconfig::replace(path, &text).map_err(|error| format!("{}: {error}", path.display()))?)
 }
 
 /// Removes a file or a folder, if it is there.
-pub(super) fn remove(path: &Path) -> Result<(), Failure> {
+pub(crate) fn remove(path: &Path) -> Result<(), Failure> {
     let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
     match removed {
         Err(error) if error.kind() != ErrorKind::NotFound => {

@@ -27,6 +27,10 @@ async fn check(flags: &Flags, admin: &Client, progress: &mut Progress) -> Result
         progress.say("  no demo: its image is made for the embedded runtime");
         return Ok(());
     }
+    if flags.network.is_on() {
+        progress.say("  no demo: its pods would wait for the CNI configuration");
+        return Ok(());
+    }
     let address = demo_app::deploy(admin, &flags.runtime()).await?;
     progress.ready("demo", "Deployment and Service created");
     if flags.runtime() == Runtime::Fake {

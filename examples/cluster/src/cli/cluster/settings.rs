@@ -22,7 +22,7 @@ pub(super) fn first_machine(flags: &Flags) -> Value {
 pub(super) fn proxy(flags: &Flags) -> Value {
     let mode = if machine::is_root() { "nftables" } else { "userspace" };
     let settings = json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
-        "clusterCIDR": flags.cluster_cidr, "mode": mode});
+        "clusterCIDR": super::families::joined(&flags.cluster_cidrs()), "mode": mode});
     let text = serde_saphyr::to_string(&settings).unwrap_or_else(|_| settings.to_string());
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-proxy", "namespace": "kube-system"},
         "data": {"config.conf": text}})

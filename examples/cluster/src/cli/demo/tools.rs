@@ -85,8 +85,11 @@ async fn fetch(url: &str) -> Result<String, Box<dyn std::error::Error>> {
     let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}/") };
     let uri: http::Uri = full.parse()?;
     let authority = uri.authority().ok_or("no host")?;
-    let stream =
-        tokio::net::TcpStream::connect((authority.host(), authority.port_u16().unwrap_or(80))).await?;
+    let stream = tokio::net::TcpStream::connect((
+        authority.host().trim_matches(['[', ']']),
+        authority.port_u16().unwrap_or(80),
+    ))
+    .await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     tokio::task::spawn_local(connection);
     let path = uri.path_and_query().map_or("/", |p| p.as_str());

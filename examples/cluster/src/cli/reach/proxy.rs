@@ -41,9 +41,9 @@ pub(crate) fn install() {
 }
 
 /// Keeps the cluster's ranges, and the addresses of its other machines as they change, away from the proxy.
-pub(crate) fn bypass(ranges: [IpNet; 3], mut machines: watch::Receiver<Vec<IpAddr>>) {
+pub(crate) fn bypass(ranges: Vec<IpNet>, mut machines: watch::Receiver<Vec<IpAddr>>) {
     let set = move |machines: &[IpAddr]| {
-        proxies().set_cluster_networks(machines.iter().copied().map(IpNet::from).chain(ranges))
+        proxies().set_cluster_networks(machines.iter().copied().map(IpNet::from).chain(ranges.clone()))
     };
     set(&machines.borrow_and_update());
     tokio::spawn(async move {

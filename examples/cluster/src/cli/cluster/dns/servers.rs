@@ -1,7 +1,7 @@
 //! Where cluster DNS is served, as the cluster's Service has it: each node asks its own server, and one that has none any other.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Node;
@@ -23,17 +23,17 @@ const MOST: usize = 1000;
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The machines that serve cluster DNS, by their nodes' names, and whether they are ready.
-type Machines = BTreeMap<String, (Ipv4Addr, bool)>;
+type Machines = BTreeMap<String, (IpAddr, bool)>;
 
 /// Writes down who serves cluster DNS: this machine, which serves before its node is there, and all others that are known.
 #[derive(Debug)]
 pub(super) struct Servers {
-    own: (String, Ipv4Addr),
+    own: (String, IpAddr),
 }
 
 impl Servers {
     /// This machine alone.
-    pub(super) fn new(node: String, address: Ipv4Addr) -> Self {
+    pub(super) fn new(node: String, address: IpAddr) -> Self {
         Self { own: (node, address) }
     }
 
@@ -56,15 +56,16 @@ impl Servers {
 
     fn slice(&self, known: &Machines) -> Value {
         let (own, address) = &self.own;
-        let others = known.iter().filter(|(node, _)| *node != own);
+        let others =
+            known.iter().filter(|(node, (other, _))| *node != own && other.is_ipv4() == address.is_ipv4());
         let others = others.map(|(node, (address, ready))| (node, address, *ready));
-        let endpoint = |(node, address, ready): (&String, &Ipv4Addr, bool)| {
+        let endpoint = |(node, address, ready): (&String, &IpAddr, bool)| {
             json!({"addresses": [address], "nodeName": node, "conditions": {"ready": ready},
                 "hints": {"forNodes": [{"name": node}]}})
         };
         let endpoints: Vec<_> =
             [(own, address, true)].into_iter().chain(others).take(MOST).map(endpoint).collect();
-        json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+        json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": if address.is_ipv4() { "IPv4" } else { "IPv6" },
             "metadata": {"name": NAME, "labels": {"kubernetes.io/service-name": "kube-dns",
                 "endpointslice.kubernetes.io/managed-by": "cluster"}},
             "endpoints": endpoints,
@@ -85,31 +86,34 @@ impl Servers {
     }
 }
 
-/// The address of a node's server, and whether the node is ready.
-fn server(node: &Node) -> Option<(Ipv4Addr, bool)> {
+/// The address of a node's server, which is its primary one, and whether the node is ready.
+fn server(node: &Node) -> Option<(IpAddr, bool)> {
     let served = node.metadata.labels.as_ref()?.get(LABEL)?.parse() == Ok(PORT);
     let status = node.status.as_ref().filter(|_| served)?;
     let internal = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
-    let address =
-        internal.filter_map(|address| address.address.parse().ok()).find_map(|address| match address {
-            IpAddr::V4(address) if is_a_machines(address) => Some(address),
-            _ => None,
-        })?;
+    let mut addresses = internal.filter_map(|address| address.address.parse::<IpAddr>().ok());
+    let address = addresses.find(|address| is_a_machines(*address))?;
     let mut conditions = status.conditions.iter().flatten();
     Some((address, conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")))
 }
 
 /// Whoever writes a node's status must not send others' questions to this machine's own servers, nor write what no slice may have, with
 /// which all others would be refused.
-fn is_a_machines(address: Ipv4Addr) -> bool {
-    !(address.is_loopback() || address.is_unspecified() || address.is_link_local() || address.is_multicast())
+fn is_a_machines(address: IpAddr) -> bool {
+    let is_special = match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local() || address.to_ipv4_mapped().is_some(),
+    };
+    !(address.is_loopback() || address.is_unspecified() || is_special || address.is_multicast())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn machine((name, port, address, ready): (&str, &str, &str, &str)) -> Option<(String, (Ipv4Addr, bool))> {
+    const OWN: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 10));
+
+    fn machine((name, port, address, ready): (&str, &str, &str, &str)) -> Option<(String, (IpAddr, bool))> {
         let node = json!({"metadata": {"name": name, "labels": {LABEL: port}}, "status": {
             "addresses": [{"type": "Hostname", "address": name}, {"type": "InternalIP", "address": address}],
             "conditions": [{"type": "Ready", "status": ready}]}});
@@ -119,7 +123,7 @@ mod tests {
     #[track_caller]
     fn check(nodes: &[(&str, &str, &str, &str)], expected: &[(&str, &str, bool)]) {
         let known = nodes.iter().copied().filter_map(machine).collect();
-        let slice = Servers::new("one".into(), Ipv4Addr::new(192, 0, 2, 10)).slice(&known);
+        let slice = Servers::new("one".into(), OWN).slice(&known);
         let endpoint = |(name, address, ready): &(&str, &str, bool)| json!({"addresses": [address], "nodeName": name, "conditions": {"ready": ready}, "hints": {"forNodes": [{"name": name}]}});
         assert_eq!(slice["endpoints"], expected.iter().map(endpoint).collect::<Value>());
     }
@@ -133,7 +137,9 @@ mod tests {
         for (ready, is_ready) in [("True", true), ("Unknown", false)] {
             check(&[known, ("two", "10053", "192.0.2.11", ready)], &[own, ("two", "192.0.2.11", is_ready)]);
         }
-        for (port, address) in [("53", "192.0.2.12"), ("10053", "127.0.0.1"), ("10053", "169.254.0.7")] {
+        for (port, address) in
+            [("53", "192.0.2.12"), ("10053", "127.0.0.1"), ("10053", "169.254.0.7"), ("10053", "fd00::7")]
+        {
             check(&[("three", port, address, "True")], &[own]);
         }
     }

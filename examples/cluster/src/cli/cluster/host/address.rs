@@ -20,12 +20,14 @@ const OUTAGE: Duration = Duration::from_secs(30);
 
 /// The address that a node which starts now would get.
 fn best(flags: &Flags) -> IpAddr {
-    let found = machine::find_node_ip();
+    let ipv6 = flags.service_cidr.addr().is_ipv6().then(machine::find_node_ipv6).flatten();
+    let found = ipv6.unwrap_or_else(machine::find_node_ip);
     if found.is_loopback() && runs_pods(flags) { Fallbacks::ADDRESS } else { found }
 }
 
 pub(super) fn start(flags: &Flags, parts: &mut Parts, progress: &Progress) -> Result<(), Failure> {
     machine::pin_node_ip(best(flags));
+    check_families(flags, progress)?;
     if flags.node_ip() == Fallbacks::ADDRESS {
         progress.say(&format!(
             "  this machine has no IPv4 address: its node has {} until it gets one",
@@ -42,6 +44,20 @@ pub(super) fn start(flags: &Flags, parts: &mut Parts, progress: &Progress) -> Re
         }
         Ok::<_, Failure>(())
     });
+    Ok(())
+}
+
+fn check_families(flags: &Flags, progress: &Progress) -> Result<(), Failure> {
+    if !flags.has_ipv6() || !runs_pods(flags) {
+        return Ok(());
+    }
+    if !flags.node_ip_is_primary() {
+        let (ip, range) = (flags.node_ip(), flags.service_cidr);
+        return Err(format!("the node IP {ip} is not of the primary IP family, that of {range}: give this machine such an address, first in --node-ip").into());
+    }
+    if let (Some(range), [_]) = (flags.second_family.cluster_cidr, &flags.node_ips()[..]) {
+        progress.say(&format!("  this machine has no address in the IP family of {range}: in that family its pods reach only each other (see --node-ip)"));
+    }
     Ok(())
 }
 
@@ -62,15 +78,19 @@ fn reconcile(flags: &Flags, told: &mut Vec<String>) -> Result<(), Failure> {
 fn fallbacks(flags: &Flags, host: &HostNetwork) -> Fallbacks {
     let (mut wanted, node_ip) = (Fallbacks::default(), flags.node_ip());
     wanted.address = node_ip == Fallbacks::ADDRESS;
-    if !host.has_default_route && (wanted.address || host.has(node_ip)) {
-        wanted.routes = vec![(flags.service_cidr, node_ip), (flags.load_balancer_cidr, node_ip)];
+    // An IPv6 route is added in any case: the default one comes and goes with router advertisements.
+    let needs_routes = |ip: &IpAddr| {
+        (ip.is_ipv6() || !host.has_default_route) && (*ip == Fallbacks::ADDRESS || host.has(*ip))
+    };
+    for ip in flags.node_ips().into_iter().filter(needs_routes) {
+        wanted.routes.extend(flags.proxied_cidrs().into_iter().map(|range| (range, ip)));
     }
     wanted
 }
 
 /// The machine's networks within the ranges that the service proxy guards, as they change.
 pub(in crate::cli::cluster) fn spared(flags: &Flags) -> watch::Receiver<Vec<IpNet>> {
-    machine::networks_within(vec![flags.service_cidr, flags.load_balancer_cidr])
+    machine::networks_within(flags.proxied_cidrs())
 }
 
 /// Waits until the machine has lost the node's address and has another; why the node has to start again, since certificates, listeners and

@@ -12,15 +12,22 @@ const PERIOD: Duration = Duration::from_secs(3);
 
 /// The firewall, as far as it is about the interfaces of pods.
 pub(in crate::cli::cluster) fn of(flags: &Flags) -> Firewall {
+    let is_built_in = flags.has_built_in_network() || flags.runtime() == Runtime::Fake;
     // The usual CNI plugins name them so.
-    Firewall::new(if matches!(flags.runtime(), Runtime::Cri(_)) { "veth" } else { "kube" })
+    let firewall = if is_built_in { built_in() } else { Firewall::new("veth") };
+    if flags.has_ipv6() { firewall.with_ipv6() } else { firewall }
+}
+
+/// The firewall, for the only interfaces that get rules.
+pub(super) fn built_in() -> Firewall {
+    Firewall::new("kube")
 }
 
 pub(super) async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progress) {
     let (firewall, is_ours) = (of(flags), flags.manages_firewall());
     let findings = match is_ours {
         true => firewall.open().await,
-        false => async { firewall.cleanup().await.and(firewall.inspect().await) }.await,
+        false => async { built_in().cleanup().await.and(firewall.inspect().await) }.await,
     };
     let findings =
         findings.inspect_err(|error| tracing::warn!(%error, "firewall check failed")).unwrap_or_default();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kube_node::Agent;
 use kube_node::adapter::logind::Logind;
 
-use super::{Flags, Parts, Runtime, doctor};
+use super::{Flags, Parts, Runtime, doctor, pod_network};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, machine, systemd};
 pub(super) use address::{moved, spared};
@@ -24,6 +24,7 @@ pub(super) fn runs_pods(flags: &Flags) -> bool {
 pub(super) async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progress) -> Result<(), Failure> {
     address::start(flags, parts, progress)?;
     if runs_pods(flags) {
+        pod_network::settle(flags, progress).await?;
         firewall::start(flags, parts, progress).await;
         paths::mount(flags, progress);
         doctor::disk_pressure(flags).into_iter().for_each(|warning| progress.say(&format!("  {warning}")));
@@ -34,6 +35,7 @@ pub(super) async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progr
 /// What the kubelet of this machine's node is told beside its name and address.
 pub(super) fn configure(config: &mut kube_node::Config, flags: &Flags) -> Result<(), Failure> {
     flags.kubelet.apply(config)?;
+    config.node_ips = flags.node_ips();
     (config.kubelet_port, config.webhook_auth) = (flags.kubelet_port, true);
     if runs_pods(flags) {
         config.system_log_dir = Some("/var/log".into());
@@ -55,5 +57,6 @@ pub(super) async fn clean(flags: &Flags) -> Result<(), Failure> {
     kube_node::network::host::Fallbacks::default().apply()?;
     paths::unmount(flags)?;
     Logind::default().remove_settings()?;
-    Ok(firewall(flags).cleanup().await?)
+    firewall::built_in().cleanup().await?;
+    pod_network::clean(flags).await
 }

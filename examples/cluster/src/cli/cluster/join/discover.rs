@@ -54,6 +54,7 @@ pub(super) async fn discover(flags: &JoinFlags) -> Result<Joined, Failure> {
     let server =
         joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
     ranges::refuse_overlap(ranges::of(&own), &ranges::networks(&own)?, server.map(|server| server.ip()))?;
+    ranges::refuse_second_overlap(&own)?;
     // What an attempt has left that did not come to its end, maybe with another cluster.
     record::remove(&config(&joined, &flags.data_dir).dir)?;
     Ok(joined)
@@ -114,7 +115,7 @@ pub(super) async fn identity(
 /// Whose certificates are where.
 pub(super) fn config(joined: &Joined, dir: &Path) -> IdentityConfig {
     let mut config = IdentityConfig::new(&joined.node_name, dir.join("kubelet/pki"));
-    config.ips = vec![joined.node_ip()];
+    config.ips = joined.flags(dir).map(|flags| flags.node_ips()).unwrap_or_default();
     config.seed = joined.node_name.bytes().fold(0, |seed, byte| seed * 31 % (1 << 40) + u64::from(byte));
     config
 }

@@ -15,7 +15,7 @@ use super::servers::Servers;
 use super::settings::Settings;
 use crate::cli::cluster::command::JoinFlags;
 use crate::cli::cluster::{Flags, Runtime, record};
-use crate::cli::{Failure, client, machine};
+use crate::cli::{Failure, client};
 
 const FILE: &str = "joined.json";
 
@@ -33,6 +33,9 @@ pub(super) struct Joined {
     pub(super) node_name: String,
     /// None for the address that packets to the outside carry, which may be another one tomorrow.
     node_ip: Option<IpAddr>,
+    second_node_ip: Option<IpAddr>,
+    #[serde(default)]
+    network: crate::cli::node_role::CniFlags,
     kubelet_port: u16,
     runtime: Option<String>,
     cgroup_driver: Option<String>,
@@ -51,6 +54,8 @@ impl Joined {
             ca: info.ca_pem,
             node_name,
             node_ip: None,
+            second_node_ip: None,
+            network: Default::default(),
             kubelet_port: 10250,
             runtime: None,
             cgroup_driver: None,
@@ -65,6 +70,8 @@ impl Joined {
     fn with(self, flags: &JoinFlags) -> Self {
         Self {
             node_ip: flags.node_ip.or(self.node_ip),
+            second_node_ip: flags.node_ip.map_or(self.second_node_ip, |_| flags.second_family.node_ip),
+            network: flags.network.or(self.network),
             kubelet_port: flags.kubelet_port.unwrap_or(self.kubelet_port),
             runtime: flags.runtime.as_ref().map(Runtime::to_string).or(self.runtime),
             cgroup_driver: flags.cgroup_driver.map(|driver| driver.to_string()).or(self.cgroup_driver),
@@ -106,15 +113,12 @@ impl Joined {
         Ok(Servers::new(config, &self.others).await)
     }
 
-    pub(super) fn node_ip(&self) -> IpAddr {
-        self.node_ip.unwrap_or_else(machine::node_ip)
-    }
-
     /// The first machine's flags, as far as they are about a node.
     pub(super) fn flags(&self, dir: &Path) -> Result<Flags, Failure> {
         let mut flags = Flags::try_parse_from(["cluster"])?;
         flags.data_dir = dir.to_owned();
-        flags.node_ip = self.node_ip;
+        (flags.node_ip, flags.second_family.node_ip) = (self.node_ip, self.second_node_ip);
+        flags.network = self.network.clone();
         flags.kubelet_port = self.kubelet_port;
         flags.images = self.images.clone();
         flags.runtime = self.runtime.as_deref().map(str::parse).transpose()?;
@@ -125,6 +129,8 @@ impl Joined {
         let settings = &self.settings;
         flags.kubelet.inherited.clone_from(&settings.kubelet);
         (flags.cluster_cidr, flags.service_cidr) = (settings.cluster_cidr, settings.service_cidr);
+        (flags.second_family.cluster_cidr, flags.second_family.service_cidr) =
+            (settings.second_cluster_cidr, settings.second_service_cidr);
         if let Some(mode) = &settings.pod_network {
             flags.pod_network = mode.parse()?;
         }

@@ -13,9 +13,8 @@ use super::discover;
 use super::joined::Joined;
 use super::servers::Servers;
 use crate::cli::Failure;
-use crate::cli::cluster::control_plane::until;
 use crate::cli::cluster::node::{Clients, agent_config, around};
-use crate::cli::cluster::{Parts, Runtime, dns, host};
+use crate::cli::cluster::{Parts, Runtime, dns, host, pod_network};
 use crate::cli::node_role::serve_kubelet_as;
 use crate::cli::progress::Progress;
 
@@ -40,8 +39,8 @@ pub(super) async fn start(
     });
     let clients = Clients { services: client.clone(), policies: client.clone() };
     let (runtime, others) = around(&flags, clients, name, parts, progress).await?;
-    let mut config = agent_config(dir, name, joined.node_ip());
-    if joined.node_ip().is_ipv4() {
+    let mut config = agent_config(dir, name, flags.node_ip());
+    if flags.node_ip_is_primary() {
         dns::serve(&flags, name, client.clone(), others, parts).await?;
         config.labels.extend([dns::label()]);
     }
@@ -60,8 +59,8 @@ pub(super) async fn start(
         agent.run(shutdown).await;
         Ok::<_, Failure>(())
     });
-    until(ready).await?;
-    progress.ready("kubelet", &format!("node {name} is Ready"));
+    let state = pod_network::until_up(&flags, ready).await?;
+    progress.ready("kubelet", &format!("node {name} {state}"));
     Ok(())
 }
 

@@ -54,6 +54,8 @@ pub(in crate::cli::cluster) fn publish(
     let settings = Settings {
         cluster_cidr: flags.cluster_cidr,
         service_cidr: flags.service_cidr,
+        second_cluster_cidr: flags.second_family.cluster_cidr,
+        second_service_cidr: flags.second_family.service_cidr,
         load_balancer_cidr: Some(flags.load_balancer_cidr),
         dns: dns::address(flags).into_iter().collect(),
         domain: "cluster.local".into(),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::cli::Failure;
-use crate::cli::cluster::{KubeletFlags, objects};
+use crate::cli::cluster::{KubeletFlags, families, objects};
 
 const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
 const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
@@ -24,6 +24,9 @@ const WAYS: &str = "cluster.local/pod-network";
 pub(super) struct Settings {
     pub(super) cluster_cidr: IpNet,
     pub(super) service_cidr: IpNet,
+    /// Those of a dual-stack cluster's secondary IP family.
+    pub(super) second_cluster_cidr: Option<IpNet>,
+    pub(super) second_service_cidr: Option<IpNet>,
     pub(super) load_balancer_cidr: Option<IpNet>,
     pub(super) dns: Vec<IpAddr>,
     pub(super) domain: String,
@@ -37,7 +40,9 @@ pub(super) struct Settings {
 impl Settings {
     /// The two ConfigMaps; `first` is what the first one says of the first machine.
     pub(super) fn objects(&self, server: &str, first: &Value) -> [Value; 2] {
-        let networking = json!({"dnsDomain": self.domain, "podSubnet": self.cluster_cidr, "serviceSubnet": self.service_cidr});
+        let both = |first, second| families::joined(&Vec::from_iter([first].into_iter().chain(second)));
+        let networking = json!({"dnsDomain": self.domain, "podSubnet": both(self.cluster_cidr, self.second_cluster_cidr),
+            "serviceSubnet": both(self.service_cidr, self.second_service_cidr)});
         let endpoint = server.trim_start_matches("https://");
         let mut cluster = json!({"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "clusterName": "kubernetes",
             "kubernetesVersion": "v1.35.0", "controlPlaneEndpoint": endpoint, "networking": networking});
@@ -80,17 +85,19 @@ impl Settings {
             serde_saphyr::from_str::<Value>(text).map_err(|error| format!("kube-system/{name}: {error}"))
         };
         let (said, agent) = (content(cluster, CLUSTER)?, content(kubelet, KUBELET)?);
-        let range = |name: &str| {
-            let text = said["networking"][name].as_str().unwrap_or_default();
-            // A cluster with two families names two.
-            let first = text.split(',').next().unwrap_or_default();
-            first.parse::<IpNet>().map_err(|_| format!("kube-system/{} names no {name}", CLUSTER.0))
+        // A cluster with two families names two.
+        let nth = |name: &str, n| {
+            said["networking"][name].as_str()?.split(',').nth(n)?.trim().parse::<IpNet>().ok()
         };
+        let range =
+            |name: &str| nth(name, 0).ok_or_else(|| format!("kube-system/{} names no {name}", CLUSTER.0));
         let annotation = |key: &str| cluster.metadata.annotations.as_ref()?.get(key);
         let dns = agent["clusterDNS"].as_array().into_iter().flatten();
         Ok(Self {
             cluster_cidr: range("podSubnet")?,
             service_cidr: range("serviceSubnet")?,
+            second_cluster_cidr: nth("podSubnet", 1),
+            second_service_cidr: nth("serviceSubnet", 1),
             load_balancer_cidr: annotation(BALANCERS).and_then(|range| range.parse().ok()),
             dns: dns.filter_map(|ip| ip.as_str()?.parse().ok()).collect(),
             domain: agent["clusterDomain"].as_str().unwrap_or("cluster.local").to_owned(),
@@ -104,6 +111,8 @@ impl Settings {
         Self {
             cluster_cidr: "10.244.0.0/16".parse().unwrap(),
             service_cidr: "10.96.0.0/12".parse().unwrap(),
+            second_cluster_cidr: "fd00:10:244::/56".parse().ok(),
+            second_service_cidr: "fd00:10:96::/112".parse().ok(),
             load_balancer_cidr: Some("10.112.0.0/24".parse().unwrap()),
             dns: vec!["10.96.0.10".parse().unwrap()],
             domain: "cluster.local".into(),
@@ -113,14 +122,20 @@ impl Settings {
     }
 }
 
-/// The ranges of Services, pods and load balancers that the ConfigMap `kubeadm-config` names.
-pub(in crate::cli::cluster) fn published_ranges(map: Value) -> [Option<IpNet>; 3] {
+/// The ranges of Services, pods and load balancers that the ConfigMap `kubeadm-config` names, and the first two of a secondary IP family.
+pub(in crate::cli::cluster) fn published_ranges(map: Value) -> ([Option<IpNet>; 3], [Option<IpNet>; 2]) {
     let object = |value| serde_json::from_value(value).ok();
     let no_kubelet = object(json!({"data": {KUBELET.1: "{}"}}));
     let settings =
         object(map).zip(no_kubelet).and_then(|(cluster, kubelet)| Settings::read(&cluster, &kubelet).ok());
     settings
-        .map_or([None; 3], |read| [Some(read.service_cidr), Some(read.cluster_cidr), read.load_balancer_cidr])
+        .map(|read| {
+            (
+                [Some(read.service_cidr), Some(read.cluster_cidr), read.load_balancer_cidr],
+                [read.second_service_cidr, read.second_cluster_cidr],
+            )
+        })
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

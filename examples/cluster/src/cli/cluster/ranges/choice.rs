@@ -1,6 +1,6 @@
 //! Which ranges a cluster gets, and which it keeps. Pure.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net};
 use kube_node::network::host::{HostNetwork, Network};
@@ -37,11 +37,15 @@ pub(super) const KINDS: [Kind; 3] = [
     },
 ];
 
+/// The default range of load balancers where IPv6 is the primary family.
+pub(super) const BALANCERS_6: IpNet =
+    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xfd00, 0x10, 0x112, 0, 0, 0, 0, 0)), 112);
+
 /// Where substitutes come from. Far from the default first: a LAN has sister networks that no route tells of.
 const POOLS: [IpNet; 5] =
     [net(10, 42, 15), net(172, 24, 13), net(100, 96, 11), net(198, 18, 15), net(10, 0, 8)];
 
-fn overlap(one: IpNet, other: IpNet) -> bool {
+pub(super) fn overlap(one: IpNet, other: IpNet) -> bool {
     one.contains(&other) || other.contains(&one)
 }
 

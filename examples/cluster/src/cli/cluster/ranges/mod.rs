@@ -1,6 +1,7 @@
 //! The cluster's address ranges: chosen at the first start so that they miss the machine's networks, and kept from then on.
 
 mod choice;
+mod second;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -53,24 +54,40 @@ pub(super) async fn settle(
     progress: &Progress,
 ) -> Result<(Flags, bool), Failure> {
     let stored = Stored::read(&flags.data_dir, store).await?;
-    let ranges = match &stored {
-        None => first(flags, |line| progress.say(&format!("  {line}")))?,
-        Some(stored) => choice::keep(typed(flags), stored)?,
+    let settled = match &stored {
+        None => with(flags, first(flags, |line| progress.say(&format!("  {line}")))?),
+        Some(stored) => kept(flags, stored)?,
     };
-    record::write(&flags.data_dir.join(stored::FILE), &stored::Record::from(ranges))?;
-    Ok((with(flags, ranges), stored.is_none()))
+    record::write(&flags.data_dir.join(stored::FILE), &stored::Record::from(&settled))?;
+    Ok((settled, stored.is_none()))
 }
 
 /// The flags with the ranges of the data folder, if it has any.
 pub(super) fn remembered(flags: &Flags) -> Result<Option<Flags>, Failure> {
-    let stored = Stored::in_folder(&flags.data_dir)?;
-    stored.map(|stored| Ok(with(flags, choice::keep(typed(flags), &stored)?))).transpose()
+    Stored::in_folder(&flags.data_dir)?.map(|stored| kept(flags, &stored)).transpose()
+}
+
+fn kept(flags: &Flags, stored: &Stored) -> Result<Flags, Failure> {
+    let mut kept = with(flags, choice::keep(typed(flags), stored)?);
+    [kept.second_family.service_cidr, kept.second_family.cluster_cidr] =
+        second::keep(second::of(flags), stored.second)?;
+    Ok(kept)
+}
+
+/// Refuses to be a node where a range of the secondary IP family overlaps a network of this machine. Routes into the ranges are no obstacle.
+pub(super) fn refuse_second_overlap(flags: &Flags) -> Result<(), Failure> {
+    let (mut host, second) = (networks(flags)?, second::of(flags));
+    host.networks.retain(|network| !matches!(network, Network::Route(to, Some(_)) if second.iter().flatten().any(|range| range.contains(to))));
+    Ok(second::refuse_overlap(second, flags.load_balancer_cidr, &host)?)
 }
 
 /// The ranges of a new cluster; `tell` hears of each default that does not fit.
 pub(super) fn first(flags: &Flags, mut tell: impl FnMut(String)) -> Result<Ranges, Failure> {
-    let (host, typed) = (networks(flags)?, typed(flags));
+    second::check_families(flags)?;
+    let (host, mut typed) = (networks(flags)?, typed(flags));
+    typed[2] = typed[2].or(flags.service_cidr.addr().is_ipv6().then_some(choice::BALANCERS_6));
     let ranges = choice::choose(typed, &host)?;
+    second::refuse_overlap(second::of(flags), ranges[2], &host)?;
     for ((kind, range), typed) in KINDS.iter().zip(ranges).zip(typed) {
         if let (None, Some(network)) = (typed, host.overlap(kind.default)) {
             tell(format!("{} get {range}: {} overlaps this machine's {network}", kind.users, kind.default));
@@ -82,8 +99,7 @@ pub(super) fn first(flags: &Flags, mut tell: impl FnMut(String)) -> Result<Range
 /// The machine's networks, but for the routes to pods that are left to others.
 pub(super) fn networks(flags: &Flags) -> Result<HostNetwork, Failure> {
     let mut host = HostNetwork::read()?;
-    let is_to_pods =
-        |network: &Network| matches!(network, Network::Route(to, _) if flags.cluster_cidr.contains(to));
+    let is_to_pods = |network: &Network| matches!(network, Network::Route(to, _) if flags.cluster_cidrs().iter().any(|range| range.contains(to)));
     host.networks.retain(|network| flags.pod_network != Mode::None || !is_to_pods(network));
     Ok(host)
 }

@@ -8,8 +8,8 @@ use kube_store::{Store, StoreExt};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::choice::Ranges;
-use crate::cli::cluster::{join, record};
+use super::second::{self, Second};
+use crate::cli::cluster::{Flags, join, record};
 use crate::cli::{Failure, machine};
 
 pub(super) const FILE: &str = "ranges.json";
@@ -21,11 +21,18 @@ pub(super) struct Record {
     services: IpNet,
     pods: IpNet,
     load_balancers: IpNet,
+    #[serde(default, skip_serializing_if = "is_single_stack")]
+    second_family: Second,
 }
 
-impl From<Ranges> for Record {
-    fn from([services, pods, load_balancers]: Ranges) -> Self {
-        Self { services, pods, load_balancers }
+fn is_single_stack(second: &Second) -> bool {
+    *second == [None; 2]
+}
+
+impl From<&Flags> for Record {
+    fn from(flags: &Flags) -> Self {
+        let [services, pods, load_balancers] = super::of(flags);
+        Self { services, pods, load_balancers, second_family: second::of(flags) }
     }
 }
 
@@ -33,6 +40,7 @@ impl From<Ranges> for Record {
 #[derive(Debug, Default)]
 pub(super) struct Stored {
     pub(super) ranges: [Option<IpNet>; 3],
+    pub(super) second: Second,
     /// An address that is in use, where the range was not written down.
     pub(super) in_use: [Option<IpAddr>; 3],
 }
@@ -53,8 +61,13 @@ impl Stored {
     }
 
     pub(super) fn in_folder(dir: &Path) -> Result<Option<Self>, Failure> {
-        let ranges = |record: Record| [record.services, record.pods, record.load_balancers].map(Some);
-        Ok(record::read(&dir.join(FILE))?.map(|record| Self { ranges: ranges(record), ..Self::default() }))
+        Ok(record::read(&dir.join(FILE))?.map(|Record { services, pods, load_balancers, second_family }| {
+            Self {
+                ranges: [services, pods, load_balancers].map(Some),
+                second: second_family,
+                ..Self::default()
+            }
+        }))
     }
 
     /// Data folders of format versions 1 and 2 have no such file. The API server cannot be asked: it needs the Service range to start.
@@ -66,8 +79,10 @@ impl Stored {
         let service = get("services/default/kubernetes").await?;
         let node = get(&format!("nodes/{}", machine::host_name())).await?;
         let address = |text: &Value| text.as_str()?.split('/').next()?.parse().ok();
+        let (ranges, second) = join::published_ranges(get("configmaps/kube-system/kubeadm-config").await?);
         Ok(Self {
-            ranges: join::published_ranges(get("configmaps/kube-system/kubeadm-config").await?),
+            ranges,
+            second,
             in_use: [address(&service["spec"]["clusterIP"]), address(&node["spec"]["podCIDR"]), None],
         })
     }

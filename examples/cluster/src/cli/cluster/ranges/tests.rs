@@ -98,3 +98,22 @@ fn routes_into_the_cluster_are_no_overlap() {
     assert!(refuse_overlap(ranges, &inside, server).unwrap_err().contains("address 10.99.0.1/24 on eth0"));
     assert_eq!(conflicts(ranges, &inside).len(), 1);
 }
+
+#[test]
+fn a_cluster_has_its_ip_families_from_the_first_start_on() {
+    let dual = flags("--cluster-cidr 10.1.0.0/16,fd00:1::/56 --service-cidr 10.2.0.0/16,fd00:2::/112");
+    second::check_families(&dual).unwrap();
+    for line in ["--cluster-cidr fd00:1::/56", "--service-cidr 10.2.0.0/16,fd00:2::/112"] {
+        assert!(second::check_families(&flags(line)).is_err(), "{line}");
+    }
+    let (ranges, host) = (second::of(&dual), HostNetwork::new([lan("fd00:1::7/64")]));
+    let refusal = second::refuse_overlap(ranges, dual.load_balancer_cidr, &host).unwrap_err();
+    assert!(refusal.starts_with("--cluster-cidr fd00:1::/56 overlaps this machine's address"), "{refusal}");
+    assert_eq!(second::keep([None; 2], ranges), Ok(ranges));
+    assert!(second::keep(ranges, [None; 2]).unwrap_err().contains("single-stack"));
+    assert!(
+        second::keep([None, "fd00:9::/56".parse().ok()], ranges)
+            .unwrap_err()
+            .contains("addresses of fd00:1::/56")
+    );
+}

@@ -122,7 +122,7 @@ impl Plan<'_> {
 
     fn api_server(&self) -> Value {
         let file = |flag: &str, name: &str| format!("--{flag}={PKI}/{name}");
-        let flags = vec![
+        let mut flags = vec![
             format!("--advertise-address={}", self.advertise_address),
             format!("--authorization-mode={}", self.authorization_mode),
             file("client-ca-file", "ca.crt"),
@@ -141,6 +141,9 @@ impl Plan<'_> {
             file("tls-cert-file", "apiserver.crt"),
             file("tls-private-key-file", "apiserver.key"),
         ];
+        if self.service_cidr.contains(':') {
+            flags.insert(2, "--bind-address=::".to_owned());
+        }
         let mounts = [
             Mount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
             Mount { name: "etcd-socket", from: "etcd", to: SOCKET, read_only: false },

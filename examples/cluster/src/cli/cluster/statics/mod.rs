@@ -50,7 +50,7 @@ pub(super) async fn start(
     let runtime = node::open_runtime(flags, gate, parts, progress).await?;
     let (seat, program) = (Seat::read(&flags.data_dir)?, program(&*runtime).await?);
     let config = node::first_config(flags, &host, dns::address(flags))?;
-    let running = node::run_agent(flags, &control_plane, runtime, config, parts);
+    let running = async { node::run_agent(flags, &control_plane, runtime, config, parts).await.map(drop) };
     bring_up(flags, &plan(flags, &host, seat.as_ref(), &program), running).await?;
     progress.ready(
         "control plane",
@@ -118,8 +118,8 @@ fn plan<'a>(flags: &'a Flags, host: &'a str, seat: Option<&'a Seat>, program: &'
         seat,
         advertise_address: flags.advertise_address(),
         secure_port: flags.secure_port,
-        cluster_cidr: flags.cluster_cidr.to_string(),
-        service_cidr: flags.service_cidr.to_string(),
+        cluster_cidr: super::families::joined(&flags.cluster_cidrs()),
+        service_cidr: super::families::joined(&flags.service_cidrs()),
         authorization_mode: modes.join(","),
         program,
     }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::fields::Fields;
 use super::ignored;
-use crate::cli::node_role::ImageFlags;
+use crate::cli::node_role::{CniFlags, ImageFlags};
 use crate::cli::{Failure, machine, stock_flags};
 
 /// Runs the pods of one node.
@@ -60,6 +60,8 @@ pub(crate) struct Flags {
     /// --kubeconfig].
     #[arg(long, requires = "pod_network", value_name = "FILE")]
     pub(crate) pod_network_kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) network: CniFlags,
     /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,

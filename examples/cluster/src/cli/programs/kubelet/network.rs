@@ -1,10 +1,12 @@
 //! The pod network of this node, and the ways to other machines' pods.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use kube_node::Settings;
+use kube_node::network::NetworkConfig;
 use kube_node::network::mesh::{Mesh, MeshConfig, Router};
-use kube_node::network::{NetworkConfig, RoutedNetwork};
+use kube_node::seam::NetworkPlugin;
 use tokio_util::sync::CancellationToken;
 
 use super::flags::Flags;
@@ -16,7 +18,7 @@ fn ways(flags: &Flags, settings: &Settings) -> Option<MeshConfig> {
     let mode = flags.pod_network.filter(|_| !flags.fake_runtime)?;
     let mut config = MeshConfig::new(settings.agent.node_name.clone());
     (config.mode, config.cluster_cidrs) = (mode, flags.cluster_cidr.clone());
-    config.masquerade = settings.runtime_endpoint.is_some();
+    config.masquerade = settings.runtime_endpoint.is_some() || flags.network.is_on();
     Some(config)
 }
 
@@ -35,10 +37,16 @@ pub(crate) async fn keep_ways(
 }
 
 /// The network of the embedded runtime's pods.
-pub(crate) fn of_pods(flags: &Flags, settings: &Settings) -> Result<RoutedNetwork, Failure> {
-    let mtu = match (ways(flags, settings), settings.agent.node_ips.first()) {
-        (Some(config), Some(address)) => Router::new(config)?.pod_mtu(*address)?,
-        _ => NetworkConfig::new(PathBuf::new()).mtu,
-    };
-    pod_network_with(&flags.root_dir, &flags.cluster_cidr, mtu)
+pub(crate) async fn of_pods(flags: &Flags, settings: &Settings) -> Result<Arc<dyn NetworkPlugin>, Failure> {
+    let mut mtus = Vec::new();
+    if let Some(router) = ways(flags, settings).map(Router::new).transpose()? {
+        mtus = settings
+            .agent
+            .node_ips
+            .iter()
+            .map(|address| router.pod_mtu(*address))
+            .collect::<Result<_, _>>()?;
+    }
+    let mtu = mtus.into_iter().min().unwrap_or(NetworkConfig::new(PathBuf::new()).mtu);
+    flags.network.choose(&flags.root_dir, pod_network_with(&flags.root_dir, &flags.cluster_cidr, mtu)?).await
 }

@@ -17,14 +17,15 @@ pub(crate) async fn open(flags: &Flags, settings: &Settings) -> Result<Arc<dyn R
     Ok(match &settings.runtime_endpoint {
         _ if flags.fake_runtime => Arc::new(FakeRuntime::new(Clock::system(), Vec::new())),
         Some(url) => {
+            flags.network.refuse_settings("are for the embedded runtime: a CRI runtime has its own")?;
             let socket = Path::new(url.strip_prefix("unix://").unwrap_or(url));
             let runtime = open_cri(socket, settings.cgroup_driver).await?;
             tokio::spawn(flags.images.beside_cri(&flags.root_dir, &runtime)?);
             Arc::new(runtime)
         }
         None => {
-            let network = network::of_pods(flags, settings)?;
-            let (runtime, images) = flags.images.open_embedded(&flags.root_dir, Arc::new(network)).await?;
+            let network = network::of_pods(flags, settings).await?;
+            let (runtime, images) = flags.images.open_embedded(&flags.root_dir, network).await?;
             tokio::spawn(images);
             Arc::new(runtime)
         }
