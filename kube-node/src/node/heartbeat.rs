@@ -21,6 +21,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    addresses,
     machine::Machine,
     object::{self, Measured},
 };
@@ -139,7 +140,11 @@ impl Heartbeat {
             self.attached.tell(begun);
             return Ok(measured.is_ready());
         }
-        let patch = json!({"status": status});
+        let mut patch = json!({"status": status});
+        if addresses::is_dual_stack(&status) || addresses::is_dual_stack(&old) {
+            let live = self.nodes().get(&self.config.node_name).await?.status.unwrap_or_default();
+            patch["status"]["addresses"] = addresses::replacing(&status, &live);
+        }
         let params = PatchParams::default();
         match self.nodes().patch_status(&self.config.node_name, &params, &Patch::Strategic(&patch)).await {
             Err(kube::Error::Api(e)) if e.code == 404 => return Err(kube::Error::Api(e).into()),

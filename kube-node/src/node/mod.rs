@@ -1,5 +1,6 @@
 //! The Node object: registration, status, Lease.
 
+mod addresses;
 mod features;
 mod heartbeat;
 mod machine;
