@@ -49,7 +49,7 @@ pub(super) async fn publish(admin: &Client, address: SocketAddr, ca_pem: &str) -
     let metadata = json!({"name": NAME});
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata,
         "spec": {"ports": [{"name": "https", "port": 443, "protocol": "TCP"}]}});
-    let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+    let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": if ip.is_ipv4() { "IPv4" } else { "IPv6" },
         "metadata": {"name": NAME, "labels": {"kubernetes.io/service-name": NAME,
             "endpointslice.kubernetes.io/managed-by": "cluster"}},
         "endpoints": [{"addresses": [ip], "conditions": {"ready": true}}],
