@@ -81,6 +81,20 @@ pub trait Runtime: Send + Sync {
         Ok(None)
     }
 
+    /// The configuration that a sandbox was made with, for `PodSandboxStatus` of a CRI server. `None`, the default, is for runtimes that do
+    /// not keep it.
+    async fn inspect_sandbox(&self, id: &SandboxId) -> Result<Option<SandboxConfig>> {
+        let _ = id;
+        Ok(None)
+    }
+
+    /// The configuration that a container was made with, for `ContainerStatus` of a CRI server: a stock kubelet finds the termination
+    /// message by its mounts. `None`, the default, is for runtimes that do not keep it.
+    async fn inspect_container(&self, id: &ContainerId) -> Result<Option<ContainerConfig>> {
+        let _ = id;
+        Ok(None)
+    }
+
     /// Kills it when necessary and removes it; the log file stays. Idempotent.
     async fn remove_container(&self, id: &ContainerId) -> Result<()>;
 

@@ -245,6 +245,7 @@ fn signal_number(name: &str) -> Option<i32> {
         "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG", "XCPU", "XFSZ",
         "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
     ];
+    const ALIASES: [(&str, &str); 3] = [("IOT", "ABRT"), ("CLD", "CHLD"), ("POLL", "IO")];
     if let Ok(number) = name.parse() {
         return (1..=64).contains(&number).then_some(number);
     }
@@ -253,6 +254,10 @@ fn signal_number(name: &str) -> Option<i32> {
     if let Some(offset) = short.strip_prefix("RTMIN") {
         return Some(34 + offset.strip_prefix('+').map_or(Some(0), |n| n.parse().ok())?);
     }
+    if let Some(offset) = short.strip_prefix("RTMAX") {
+        return Some(64 - offset.strip_prefix('-').map_or(Some(0), |n| n.parse::<u8>().ok().map(i32::from))?);
+    }
+    let short = ALIASES.iter().find(|(alias, _)| *alias == short).map_or(short, |(_, name)| name);
     let at = NAMES.iter().position(|known| *known == short)?;
     i32::try_from(at + 1).ok()
 }
@@ -269,6 +274,8 @@ mod tests {
             ("SIGQUIT", Some(3)),
             ("9", Some(9)),
             ("SIGRTMIN+3", Some(37)),
+            ("SIGRTMAX-2", Some(62)),
+            ("SIGIOT", Some(6)),
             ("SIGFOO", None),
         ] {
             assert_eq!(signal_number(name), expected, "{name}");

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use kube_node_host::private::{private_folder, replace};
 use kube_node_seam::{
-    ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStatus, NetworkStatus,
-    SandboxConfig, SandboxId, SandboxState, SandboxStatus,
+    ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus,
+    NetworkStatus, SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,12 @@ pub(super) struct SandboxRecord {
 }
 
 impl SandboxRecord {
+    /// False for most sandboxes that a filter leaves out, without the cost of their status.
+    pub(super) fn may_match(&self, filter: &SandboxFilter) -> bool {
+        filter.id.as_ref().is_none_or(|id| id.0 == self.id)
+            && filter.pod_uid.as_ref().is_none_or(|uid| *uid == self.config.pod.uid)
+    }
+
     pub(super) fn status(&self) -> SandboxStatus {
         let ips = self.network.iter().flat_map(|network| &network.ips).map(ipnet::IpNet::addr).collect();
         SandboxStatus {
@@ -132,6 +138,13 @@ impl ContainerRecord {
             (None, Some(_)) => ContainerState::Running,
             (None, None) => ContainerState::Created,
         }
+    }
+
+    /// False for most containers that a filter leaves out, without the cost of their status.
+    pub(super) fn may_match(&self, filter: &ContainerFilter) -> bool {
+        filter.id.as_ref().is_none_or(|id| id.0 == self.id)
+            && filter.sandbox.as_ref().is_none_or(|id| id.0 == self.sandbox)
+            && filter.labels.iter().all(|(key, value)| self.config.labels.get(key) == Some(value))
     }
 
     pub(super) fn status(&self) -> ContainerStatus {

@@ -114,7 +114,9 @@ impl EmbeddedRuntime {
         let running: Vec<ContainerRecord> = {
             let state = self.inner.state.lock();
             let wanted = |container: &&ContainerRecord| {
-                container.state() == ContainerState::Running && filter.matches(&container.status())
+                container.state() == ContainerState::Running
+                    && container.may_match(filter)
+                    && filter.matches(&container.status())
             };
             state.containers.values().filter(wanted).cloned().collect()
         };
@@ -256,6 +258,7 @@ impl Runtime for EmbeddedRuntime {
         Ok(state
             .sandboxes
             .values()
+            .filter(|sandbox| sandbox.record.may_match(filter))
             .map(|sandbox| sandbox.record.status())
             .filter(|status| filter.matches(status))
             .collect())
@@ -290,6 +293,14 @@ impl Runtime for EmbeddedRuntime {
         Ok(Some(self.inner.container(&id.0)?.config.linux.resources))
     }
 
+    async fn inspect_sandbox(&self, id: &SandboxId) -> Result<Option<SandboxConfig>> {
+        Ok(Some(self.inner.sandbox(&id.0)?.record.config))
+    }
+
+    async fn inspect_container(&self, id: &ContainerId) -> Result<Option<ContainerConfig>> {
+        Ok(Some(self.inner.container(&id.0)?.config))
+    }
+
     async fn remove_container(&self, id: &ContainerId) -> Result<()> {
         self.delete_container(&id.0).await
     }
@@ -299,6 +310,7 @@ impl Runtime for EmbeddedRuntime {
         Ok(state
             .containers
             .values()
+            .filter(|container| container.may_match(filter))
             .map(ContainerRecord::status)
             .filter(|status| filter.matches(status))
             .collect())
