@@ -101,7 +101,7 @@
 //!   [`seam::NetworkPlugin`], [`seam::StoragePlugin`], [`seam::ShutdownSource`].
 //! - [`runtime`] implements the first two without anybody else: [`runtime::embedded`] with supervisors
 //!   ([`shim`]), [`image`]s and the routed [`network`]; [`runtime::fake`] runs nothing. [`adapter`]
-//!   implements them over others: [`adapter::cri`] for containerd and CRI-O, `adapter::logind` for graceful node shutdown.
+//!   implements them over others: [`adapter::cri`] for containerd and CRI-O, with a CRI server for any runtime, `adapter::logind` for graceful node shutdown.
 //! - `agent` hands pods, the API server's and static ones, to workers; `worker` looks, asks and acts for one
 //!   pod, which it holds compressed while nothing happens; `pod` holds what it asks: decisions as functions from values to values.
 //! - `devices` gives containers what device plugins have, and `claims` what pods claim from DRA drivers; `plugins` finds

@@ -1,6 +1,8 @@
-//! A [`Runtime`](crate::seam::Runtime) and [`ImageService`](crate::seam::ImageService) over the Container Runtime Interface, for containerd, CRI-O and
-//! every other runtime that listens on a CRI v1 socket.
+//! The Container Runtime Interface (CRI v1) in both directions. [`CriRuntime`] is a [`Runtime`](crate::seam::Runtime) and
+//! [`ImageService`](crate::seam::ImageService) over containerd, CRI-O and every other runtime that listens on a CRI socket. [`CriServer`]
+//! serves any `Runtime` on such a socket.
 //!
+//! # The client
 //! Nothing is kept here but the last listing, which the events are made from where the runtime pushes none. Three things the protocol can't say are lost:
 //! the signal of [`stop_container`](crate::seam::Runtime::stop_container) (the runtime takes the image's), the number of processes in
 //! [`stats`](crate::seam::Runtime::stats) (0), and an unknown runtime handler looks like any other failure.
@@ -21,6 +23,7 @@ mod linux;
 mod look;
 mod runtime;
 mod sandbox;
+mod server;
 mod session;
 mod stats;
 #[cfg(test)]
@@ -29,3 +32,4 @@ mod watch;
 
 pub use config::{CgroupDriver, CriConfig};
 pub use connection::CriRuntime;
+pub use server::CriServer;

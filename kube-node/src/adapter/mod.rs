@@ -1,4 +1,4 @@
-//! Implementations of the [seams](crate::seam) over somebody else's protocol.
+//! The [seams](crate::seam) over somebody else's protocol.
 
 pub mod cri;
 #[cfg(feature = "logind")]

@@ -37,14 +37,17 @@ pub(super) async fn join(
         return Ok(over);
     }
     match runtime.attach(&container.id, request).await {
-        Ok(session) => {
-            let exit = session.exit.map(|ended| ended.map(|_code| 0));
-            Ok(ExecSession { exit: exit.boxed(), ..session })
-        }
+        Ok(session) => Ok(ends_well(session)),
         // It has ended since it was looked at.
         Err(Error::NotFound { .. } | Error::Conflict(_)) if may_be_over => Ok(over),
         Err(error) => Err(error),
     }
+}
+
+/// An attached session without the container's exit code.
+pub(super) fn ends_well(session: ExecSession) -> ExecSession {
+    let exit = session.exit.map(|ended| ended.map(|_code| 0));
+    ExecSession { exit: exit.boxed(), ..session }
 }
 
 /// Sends what a container has printed before anybody could see it.

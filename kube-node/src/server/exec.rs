@@ -4,6 +4,7 @@ mod process;
 mod socket;
 mod streams;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use cri_client::streaming::spdy::Session;
@@ -28,7 +29,7 @@ pub(super) async fn answer(
     at: &Place,
     pod: Option<Arc<Pod>>,
     request: ExecRequest,
-    mut parts: Parts,
+    parts: Parts,
 ) -> Result<Response<Body>> {
     let container = find::newest(runtime, at).await?;
     let attaches = request.command.is_empty();
@@ -38,19 +39,36 @@ pub(super) async fn answer(
     {
         return Err(Error::Conflict(format!("container {:?} is not running", at.container)));
     }
-    let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &Protocol::SPOKEN)?;
-    let protocol = Protocol::named(name).ok_or(Error::Unsupported("this subprotocol"))?;
-    let streams = (transport == Transport::Spdy).then(|| streams::expected(&request));
-    let session = match attaches {
+    let (session, response) = accept(parts, &request)?;
+    let opened = match attaches {
         true => attach::join(runtime, &container, request, unseen.is_some()).await,
         false => runtime.exec(&container.id, request).await,
     };
-    tokio::spawn(serve(
-        upgrade,
-        streams,
-        Process { protocol, session: session.unwrap_or_else(failed), unseen },
-    ));
+    session.start(opened, unseen);
     Ok(response)
+}
+
+/// An upgrade that is agreed on, and waits for its process.
+pub(super) struct Accepted {
+    upgrade: OnUpgrade,
+    protocol: Protocol,
+    /// `None` over a WebSocket.
+    streams: Option<streams::Expected>,
+}
+
+pub(super) fn accept(mut parts: Parts, request: &ExecRequest) -> Result<(Accepted, Response<Body>)> {
+    let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &Protocol::SPOKEN)?;
+    let protocol = Protocol::named(name).ok_or(Error::Unsupported("this subprotocol"))?;
+    let streams = (transport == Transport::Spdy).then(|| streams::expected(request));
+    Ok((Accepted { upgrade, protocol, streams }, response))
+}
+
+impl Accepted {
+    /// Serves the session in a task of its own.
+    pub(super) fn start(self, session: Result<ExecSession>, unseen: Option<PathBuf>) {
+        let process = Process { protocol: self.protocol, session: session.unwrap_or_else(failed), unseen };
+        tokio::spawn(serve(self.upgrade, self.streams, process));
+    }
 }
 
 async fn serve(upgrade: OnUpgrade, streams: Option<streams::Expected>, process: Process) {

@@ -54,6 +54,7 @@ mod guard;
 mod logs;
 mod route;
 mod stats;
+mod streaming;
 mod system_logs;
 mod upgrade;
 
@@ -77,6 +78,7 @@ use crate::seam::Runtime;
 use crate::stats::Collector;
 use crate::{Clock, Error};
 use route::Route;
+pub(crate) use streaming::{Prepared, StreamingServer};
 
 /// The body of an answer.
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;

@@ -38,13 +38,11 @@ async fn runtime() -> (FakeRuntime, impl Fn(&str) -> Workload) {
     (runtime, |image: &str| Workload { image: image.into(), command: Vec::new() })
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_fake_runtime_keeps_the_contract() {
-    let logs = tempfile::tempdir().unwrap();
+pub(crate) async fn harness(logs: &std::path::Path) -> RuntimeHarness {
     let (runtime, workload) = runtime().await;
-    let harness = RuntimeHarness {
+    RuntimeHarness {
         runtime: Arc::new(runtime),
-        logs: logs.path().to_owned(),
+        logs: logs.to_owned(),
         cgroup_parent: String::new(),
         polite: workload("polite"),
         deaf: workload("deaf"),
@@ -55,8 +53,13 @@ async fn the_fake_runtime_keeps_the_contract() {
         fails: vec!["fails".into()],
         lasts: vec!["lasts".into()],
         ends_input: true,
-    };
-    runtime_suite(&harness).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_fake_runtime_keeps_the_contract() {
+    let logs = tempfile::tempdir().unwrap();
+    runtime_suite(&harness(logs.path()).await).await;
 }
 
 #[tokio::test]

@@ -53,7 +53,7 @@ pub(super) fn map_ids(made: &mut v1::ContainerConfig, from: &ContainerConfig, us
     }
 }
 
-fn mount(from: &Mount) -> v1::Mount {
+pub(super) fn mount(from: &Mount) -> v1::Mount {
     let propagation = match from.propagation {
         MountPropagation::Private => v1::MountPropagation::PropagationPrivate,
         MountPropagation::HostToContainer => v1::MountPropagation::PropagationHostToContainer,
@@ -90,17 +90,21 @@ fn device(from: &Device) -> v1::Device {
 
 /// The filter; CRI has one field for each of ours.
 pub(super) fn filter(from: &ContainerFilter) -> v1::ContainerFilter {
-    let state = from.state.map(|state| match state {
-        ContainerState::Created => v1::ContainerState::ContainerCreated.into(),
-        ContainerState::Running => v1::ContainerState::ContainerRunning.into(),
-        ContainerState::Exited => v1::ContainerState::ContainerExited.into(),
-        ContainerState::Unknown => v1::ContainerState::ContainerUnknown.into(),
-    });
     v1::ContainerFilter {
         id: from.id.clone().unwrap_or_default().0,
-        state: state.map(|state| v1::ContainerStateValue { state }),
+        state: from.state.map(|state| v1::ContainerStateValue { state: cri_state(state).into() }),
         pod_sandbox_id: from.sandbox.clone().unwrap_or_default().0,
         label_selector: from.labels.clone().into_iter().collect(),
+    }
+}
+
+/// A container's state in CRI's terms.
+pub(super) fn cri_state(from: ContainerState) -> v1::ContainerState {
+    match from {
+        ContainerState::Created => v1::ContainerState::ContainerCreated,
+        ContainerState::Running => v1::ContainerState::ContainerRunning,
+        ContainerState::Exited => v1::ContainerState::ContainerExited,
+        ContainerState::Unknown => v1::ContainerState::ContainerUnknown,
     }
 }
 

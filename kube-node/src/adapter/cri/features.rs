@@ -8,8 +8,11 @@ use crate::seam::{Isolation, Mount};
 use crate::{Error, Result};
 
 /// The protocol has no flag for image volumes: the first versions of runtimes that mount them, and parts of them.
-const IMAGE_VOLUMES: [(&str, Version, Version); 2] =
-    [("containerd", Version(2, 1), Version(2, 2)), ("cri-o", Version(1, 31), Version(1, 33))];
+const IMAGE_VOLUMES: [(&str, Version, Version); 3] = [
+    ("embedded", Version(0, 0), Version(0, 0)),
+    ("containerd", Version(2, 1), Version(2, 2)),
+    ("cri-o", Version(1, 31), Version(1, 33)),
+];
 
 /// What a runtime says of itself.
 pub(super) struct Features {

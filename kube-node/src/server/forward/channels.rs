@@ -27,7 +27,11 @@ pub(super) fn ports(parameters: &[(String, String)]) -> Result<Vec<u16>> {
         Ok(port) => Ok(port),
         Err(_) => Err(Error::Invalid(format!("unable to parse {text:?} as a port"))),
     };
-    let ports = given.map(port).collect::<Result<Vec<_>>>()?;
+    given.map(port).collect()
+}
+
+/// The ports, if one session can carry as many.
+pub(super) fn counted(ports: Vec<u16>) -> Result<Vec<u16>> {
     match ports.len() {
         0 => Err(Error::Invalid("query parameter \"port\" is required".into())),
         1..=MAX_PORTS => Ok(ports),

@@ -27,13 +27,21 @@ pub(super) async fn answer(
     runtime: Arc<dyn Runtime>,
     at: &PodPlace,
     parameters: &[(String, String)],
+    parts: Parts,
+) -> Result<Response<Body>> {
+    start(Target::find(runtime, at).await?, || channels::ports(parameters), parts)
+}
+
+/// Answers with the upgrade, and serves the session in a task of its own.
+pub(super) fn start(
+    target: Target,
+    ports: impl FnOnce() -> Result<Vec<u16>>,
     mut parts: Parts,
 ) -> Result<Response<Body>> {
-    let target = Target::find(runtime, at).await?;
     let ((transport, _), upgrade, response) = upgrade::accept(&mut parts, &SPOKEN)?;
     // Over SPDY each stream names its port.
     let ports = match transport {
-        Transport::WebSocket => channels::ports(parameters)?,
+        Transport::WebSocket => channels::counted(ports()?)?,
         Transport::Spdy => Vec::new(),
     };
     tokio::spawn(async move {
@@ -55,10 +63,10 @@ pub(super) async fn answer(
 
 /// The sandbox whose ports are wanted.
 #[derive(Clone)]
-struct Target {
-    runtime: Arc<dyn Runtime>,
-    sandbox: SandboxId,
-    pod: PodRef,
+pub(super) struct Target {
+    pub(super) runtime: Arc<dyn Runtime>,
+    pub(super) sandbox: SandboxId,
+    pub(super) pod: PodRef,
 }
 
 impl Target {

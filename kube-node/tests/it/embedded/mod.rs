@@ -5,6 +5,7 @@
 
 mod confinement;
 mod container;
+mod cri;
 mod devices;
 mod exec;
 mod isolation;

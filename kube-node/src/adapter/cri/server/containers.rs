@@ -1,0 +1,192 @@
+//! The RPCs of containers.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use cri_client::v1;
+
+use super::find::{optional, selects};
+use super::{Service, admit, parse, report};
+use crate::adapter::cri::container;
+use crate::seam::{
+    ContainerConfig, ContainerFilter, ContainerStatus, ImageRef, ImageStatus, Mount, NamespaceMode,
+    SandboxConfig, SandboxId,
+};
+use crate::{Error, Result};
+
+impl Service {
+    pub(super) async fn create_container(
+        &self,
+        request: v1::CreateContainerRequest,
+    ) -> Result<v1::CreateContainerResponse> {
+        let sandbox = self.sandbox(&request.pod_sandbox_id).await?.id;
+        let pod = self.config_of(&sandbox, request.sandbox_config).await?;
+        let mut config = parse::container(request.config.unwrap_or_default(), &pod)?;
+        admit::container(
+            &config,
+            self.runtime.isolation(&pod.runtime_handler).await?,
+            self.runtime.knows_cdi(),
+        )?;
+        self.resolve(&mut config).await?;
+        let _lock = self.locks.lock(&sandbox.0).await;
+        Ok(v1::CreateContainerResponse {
+            container_id: self.runtime.create_container(&sandbox, &config, &pod).await?.0,
+        })
+    }
+
+    /// What a sandbox was made with: as the runtime has it, else as the client repeats it.
+    async fn config_of(
+        &self,
+        id: &SandboxId,
+        repeated: Option<v1::PodSandboxConfig>,
+    ) -> Result<SandboxConfig> {
+        match self.runtime.inspect_sandbox(id).await? {
+            Some(config) => Ok(config),
+            None => parse::sandbox(
+                repeated.unwrap_or_default(),
+                String::new(),
+                self.runtime.isolation("").await?.cgroups,
+            ),
+        }
+    }
+
+    /// Turns what a client names into what a runtime is given: IDs of images and containers, and host paths without symlinks.
+    async fn resolve(&self, config: &mut ContainerConfig) -> Result<()> {
+        config.image = self.image_id(&config.image).await?;
+        for mount in &mut config.mounts {
+            match &mut mount.image {
+                Some(volume) => volume.image = self.image_id(&volume.image).await?,
+                None => resolve_host_path(mount).await?,
+            }
+        }
+        if let NamespaceMode::Target(target) = &mut config.linux.security.namespaces.pid {
+            *target = self.container(target).await?.id.0;
+        }
+        Ok(())
+    }
+
+    async fn image_id(&self, name: &str) -> Result<ImageRef> {
+        let found = self.runtime.images().status(name).await?;
+        found.map(|image| image.id).ok_or_else(|| Error::not_found("image", name))
+    }
+
+    pub(super) async fn start_container(
+        &self,
+        request: v1::StartContainerRequest,
+    ) -> Result<v1::StartContainerResponse> {
+        let container = self.container(&request.container_id).await?;
+        let _lock = self.locks.lock(&container.sandbox.0).await;
+        self.runtime.start_container(&container.id).await.map(|()| v1::StartContainerResponse {})
+    }
+
+    pub(super) async fn stop_container(
+        &self,
+        request: v1::StopContainerRequest,
+    ) -> Result<v1::StopContainerResponse> {
+        if let Some(container) = optional(self.container(&request.container_id).await)? {
+            let grace = Duration::from_secs(u64::try_from(request.timeout).unwrap_or(0));
+            let signal = container.annotations.get(parse::STOP_SIGNAL).map(String::as_str);
+            self.runtime.stop_container(&container.id, grace, signal).await?;
+        }
+        Ok(v1::StopContainerResponse {})
+    }
+
+    pub(super) async fn remove_container(
+        &self,
+        request: v1::RemoveContainerRequest,
+    ) -> Result<v1::RemoveContainerResponse> {
+        if let Some(container) = optional(self.container(&request.container_id).await)? {
+            let _lock = self.locks.lock(&container.sandbox.0).await;
+            self.runtime.remove_container(&container.id).await?;
+        }
+        Ok(v1::RemoveContainerResponse {})
+    }
+
+    pub(super) async fn update_container_resources(
+        &self,
+        request: v1::UpdateContainerResourcesRequest,
+    ) -> Result<v1::UpdateContainerResourcesResponse> {
+        let container = self.container(&request.container_id).await?;
+        let resources = parse::resources(request.linux.unwrap_or_default())?;
+        let _lock = self.locks.lock(&container.sandbox.0).await;
+        self.runtime.update_container(&container.id, &resources).await?;
+        Ok(v1::UpdateContainerResourcesResponse {})
+    }
+
+    pub(super) async fn reopen_container_log(
+        &self,
+        request: v1::ReopenContainerLogRequest,
+    ) -> Result<v1::ReopenContainerLogResponse> {
+        let container = self.container(&request.container_id).await?;
+        self.runtime.reopen_log(&container.id).await.map(|()| v1::ReopenContainerLogResponse {})
+    }
+
+    pub(super) async fn list_containers(
+        &self,
+        request: v1::ListContainersRequest,
+    ) -> Result<v1::ListContainersResponse> {
+        let selected = self.select_containers(&request.filter.unwrap_or_default()).await?;
+        let images = self.runtime.images().list().await?;
+        let containers = selected.into_iter().map(|status| report::container(status, &images)).collect();
+        Ok(v1::ListContainersResponse { containers })
+    }
+
+    pub(super) async fn container_status(
+        &self,
+        request: v1::ContainerStatusRequest,
+    ) -> Result<v1::ContainerStatusResponse> {
+        let container = self.container(&request.container_id).await?;
+        let config =
+            if request.verbose { self.runtime.inspect_container(&container.id).await? } else { None };
+        let status = self.describe(container, &self.runtime.images().list().await?).await?;
+        Ok(v1::ContainerStatusResponse { status: Some(status), info: report::info(config.as_ref()) })
+    }
+
+    /// The containers of a sandbox, without those that are removed meanwhile.
+    pub(super) async fn container_statuses(&self, sandbox: &SandboxId) -> Result<Vec<v1::ContainerStatus>> {
+        let (images, mut statuses) = (self.runtime.images().list().await?, Vec::new());
+        for container in self.containers_of(sandbox).await? {
+            statuses.extend(optional(self.describe(container, &images).await)?);
+        }
+        Ok(statuses)
+    }
+
+    async fn describe(
+        &self,
+        container: ContainerStatus,
+        images: &[ImageStatus],
+    ) -> Result<v1::ContainerStatus> {
+        let mounts = self.runtime.inspect_container(&container.id).await?.map(|config| config.mounts);
+        let resources = self.runtime.container_resources(&container.id).await?;
+        Ok(report::container_status(container, images, &mounts.unwrap_or_default(), resources.as_ref()))
+    }
+
+    pub(super) async fn select_containers(
+        &self,
+        filter: &v1::ContainerFilter,
+    ) -> Result<Vec<ContainerStatus>> {
+        let wanted = ContainerFilter {
+            state: filter.state.map(|wanted| container::state(wanted.state())),
+            labels: filter.label_selector.clone().into_iter().collect(),
+            ..ContainerFilter::default()
+        };
+        let mut all = self.runtime.containers(&wanted).await?;
+        all.retain(|one| selects(&filter.id, &one.id.0) && selects(&filter.pod_sandbox_id, &one.sandbox.0));
+        Ok(all)
+    }
+}
+
+/// A missing host path becomes a directory: kubelets leave that to the runtime for a `hostPath` volume without a type.
+async fn resolve_host_path(mount: &mut Mount) -> Result<()> {
+    let path = mount.host_path.clone();
+    let resolve = async {
+        match tokio::fs::canonicalize(&path).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => tokio::fs::create_dir_all(&path).await?,
+            resolved => return resolved,
+        }
+        tokio::fs::canonicalize(&path).await
+    };
+    mount.host_path =
+        resolve.await.map_err(Error::io(format!("resolve the host path {}", path.display())))?;
+    Ok(())
+}

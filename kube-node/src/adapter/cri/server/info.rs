@@ -1,0 +1,81 @@
+//! The runtime's version, status and configuration.
+
+use cri_client::v1;
+
+use super::Service;
+use crate::seam::{CgroupDriver, RuntimeInfo};
+use crate::{Error, Result};
+
+/// The only version of the kubelet's runtime API that kubelets accept.
+const KUBELET_API: &str = "0.1.0";
+
+impl Service {
+    pub(super) async fn version(&self, _: v1::VersionRequest) -> Result<v1::VersionResponse> {
+        let RuntimeInfo { name, version, .. } = self.runtime.info().await?;
+        Ok(v1::VersionResponse {
+            version: KUBELET_API.to_owned(),
+            runtime_name: name,
+            // Kubelets refuse an empty one.
+            runtime_version: if version.is_empty() { "0.0.0".to_owned() } else { version },
+            runtime_api_version: "v1".to_owned(),
+        })
+    }
+
+    pub(super) async fn status(&self, _: v1::StatusRequest) -> Result<v1::StatusResponse> {
+        let info = self.runtime.info().await?;
+        let conditions = vec![
+            condition("RuntimeReady", info.ready, &info),
+            condition("NetworkReady", info.network_ready, &info),
+        ];
+        let mut runtime_handlers = Vec::new();
+        for name in self.runtime.handlers().await? {
+            let given = self.runtime.isolation(&name).await?;
+            let features = v1::RuntimeHandlerFeatures {
+                recursive_read_only_mounts: given.recursive_read_only,
+                user_namespaces: given.user_namespaces,
+            };
+            runtime_handlers.push(v1::RuntimeHandler { name, features: Some(features) });
+        }
+        let supplemental_groups_policy = self.runtime.isolation("").await?.strict_groups;
+        Ok(v1::StatusResponse {
+            status: Some(v1::RuntimeStatus { conditions }),
+            runtime_handlers,
+            features: Some(v1::RuntimeFeatures { supplemental_groups_policy }),
+            ..Default::default()
+        })
+    }
+
+    pub(super) async fn runtime_config(
+        &self,
+        _: v1::RuntimeConfigRequest,
+    ) -> Result<v1::RuntimeConfigResponse> {
+        let driver = match self.runtime.isolation("").await?.cgroups {
+            Some(CgroupDriver::Systemd) => v1::CgroupDriver::Systemd,
+            _ => v1::CgroupDriver::Cgroupfs,
+        };
+        Ok(v1::RuntimeConfigResponse {
+            linux: Some(v1::LinuxRuntimeConfiguration { cgroup_driver: driver.into() }),
+        })
+    }
+
+    pub(super) async fn update_runtime_config(
+        &self,
+        request: v1::UpdateRuntimeConfigRequest,
+    ) -> Result<v1::UpdateRuntimeConfigResponse> {
+        let given =
+            request.runtime_config.and_then(|config| config.network_config).unwrap_or_default().pod_cidr;
+        // CRI says to ignore an empty one.
+        if !given.is_empty() {
+            let cidrs = given.split(',').map(|cidr| cidr.trim().parse()).collect::<Result<Vec<_>, _>>();
+            let cidrs = cidrs.map_err(|error| Error::Invalid(format!("pod CIDR {given:?}: {error}")))?;
+            self.runtime.set_pod_cidrs(&cidrs).await?;
+        }
+        Ok(v1::UpdateRuntimeConfigResponse {})
+    }
+}
+
+fn condition(kind: &str, status: bool, info: &RuntimeInfo) -> v1::RuntimeCondition {
+    let unless_ready = |text: &String| if status { String::new() } else { text.clone() };
+    let (reason, message) = (unless_ready(&info.reason), unless_ready(&info.message));
+    v1::RuntimeCondition { r#type: kind.to_owned(), status, reason, message }
+}

@@ -1,0 +1,135 @@
+//! Resources, namespaces and security contexts.
+
+use cri_client::v1::{self, security_profile::ProfileType};
+
+use super::{known, require};
+use crate::adapter::cri::linux::found;
+use crate::seam::{
+    Capabilities, ContainerSecurity, IdRange, NamespaceMode, Namespaces, Resources, SandboxLinux,
+    SeLinuxLabel, SecurityProfile,
+};
+use crate::{Error, Result};
+
+pub(in super::super) fn resources(mut from: v1::LinuxContainerResources) -> Result<Resources> {
+    let score = i32::try_from(from.oom_score_adj).ok().filter(|score| score.abs_diff(0) <= 1000);
+    let score =
+        score.ok_or_else(|| Error::Invalid(format!("invalid oom_score_adj {}", from.oom_score_adj)))?;
+    // As a field it holds with cgroup v1 too.
+    let pids =
+        from.unified.remove("pids.max").map(|limit| if limit == "max" { Ok(-1) } else { limit.parse() });
+    let (common, huge) = (found(&from), from.hugepage_limits.into_iter());
+    Ok(Resources {
+        oom_score_adj: Some(score).filter(|score| *score != 0),
+        cpuset_cpus: from.cpuset_cpus,
+        cpuset_mems: from.cpuset_mems,
+        hugepage_limits: huge.map(|pages| (pages.page_size.replace('B', "i"), pages.limit)).collect(),
+        pids_limit: pids.transpose().map_err(|error| Error::Invalid(format!("pids.max: {error}")))?,
+        unified: from.unified.into_iter().collect(),
+        ..common
+    })
+}
+
+#[expect(deprecated, reason = "old clients name profiles by a string")]
+pub(super) fn security(
+    from: v1::LinuxContainerSecurityContext,
+    pod: &SandboxLinux,
+) -> Result<ContainerSecurity> {
+    let capabilities = from.capabilities.unwrap_or_default();
+    require(capabilities.add_ambient_capabilities.is_empty(), "ambient capabilities are not supported")?;
+    let has_user = from.run_as_user.is_some() || !from.run_as_username.is_empty();
+    require(has_user || from.run_as_group.is_none(), "run_as_group needs run_as_user or run_as_username")?;
+    let policy = known("supplemental groups policy", from.supplemental_groups_policy)?;
+    let apparmor = profile(from.apparmor, &from.apparmor_profile)?;
+    Ok(ContainerSecurity {
+        capabilities: Capabilities {
+            add: capabilities.add_capabilities,
+            drop: capabilities.drop_capabilities,
+        },
+        privileged: from.privileged,
+        run_as_user: from.run_as_user.map(|id| id.value),
+        run_as_group: from.run_as_group.map(|id| id.value),
+        run_as_username: Some(from.run_as_username).filter(|name| !name.is_empty()),
+        supplemental_groups: from.supplemental_groups,
+        strict_groups: matches!(policy, v1::SupplementalGroupsPolicy::Strict),
+        readonly_rootfs: from.readonly_rootfs,
+        no_new_privs: from.no_new_privs,
+        seccomp: profile(from.seccomp, &from.seccomp_profile_path)?.unwrap_or_default(),
+        apparmor_optional: apparmor.is_none(),
+        apparmor: apparmor.unwrap_or(SecurityProfile::RuntimeDefault),
+        selinux: from.selinux_options.map(selinux),
+        masked_paths: from.masked_paths,
+        readonly_paths: from.readonly_paths,
+        namespaces: container_namespaces(&from.namespace_options.unwrap_or_default(), pod)?,
+    })
+}
+
+/// A container has its sandbox's network, IPC and users. `POD`, which an unset field reads as, means the sandbox's PID mode too.
+fn container_namespaces(from: &v1::NamespaceOption, pod: &SandboxLinux) -> Result<Namespaces> {
+    let same_users =
+        from.userns_options.is_none() || user_namespace(from.userns_options.as_ref())? == pod.user_namespace;
+    require(same_users, "the container's user namespace is not its sandbox's")?;
+    Ok(match namespaces(from)?.pid {
+        NamespaceMode::Pod => pod.namespaces.clone(),
+        pid => Namespaces { pid, ..pod.namespaces.clone() },
+    })
+}
+
+pub(super) fn namespaces(from: &v1::NamespaceOption) -> Result<Namespaces> {
+    let mode = |value| -> Result<_> {
+        Ok(match known("namespace mode", value)? {
+            v1::NamespaceMode::Pod => NamespaceMode::Pod,
+            v1::NamespaceMode::Container => NamespaceMode::Container,
+            v1::NamespaceMode::Node => NamespaceMode::Node,
+            v1::NamespaceMode::Target => NamespaceMode::Target(from.target_id.clone()),
+        })
+    };
+    Ok(Namespaces { network: mode(from.network)?, pid: mode(from.pid)?, ipc: mode(from.ipc)? })
+}
+
+pub(super) fn user_namespace(from: Option<&v1::UserNamespace>) -> Result<Option<IdRange>> {
+    let Some(from) = from else { return Ok(None) };
+    match (known("user namespace mode", from.mode)?, id_range(&from.uids, &from.gids)?) {
+        (v1::NamespaceMode::Pod, ids @ Some(_)) | (v1::NamespaceMode::Node, ids @ None) => Ok(ids),
+        _ => {
+            Err(Error::Invalid("a user namespace has the mode POD with ID mappings, or NODE without".into()))
+        }
+    }
+}
+
+pub(super) fn id_range(uids: &[v1::IdMapping], gids: &[v1::IdMapping]) -> Result<Option<IdRange>> {
+    match uids {
+        [] if gids.is_empty() => Ok(None),
+        [ids] if uids == gids && ids.container_id == 0 && ids.length > 0 => {
+            Ok(Some(IdRange::new(ids.host_id, ids.length)))
+        }
+        _ => Err(Error::Invalid("ID mappings must be one range from 0, the same for UIDs and GIDs".into())),
+    }
+}
+
+/// A seccomp or AppArmor profile by its message, else by the deprecated string; `None` if neither is set.
+pub(super) fn profile(
+    message: Option<v1::SecurityProfile>,
+    deprecated: &str,
+) -> Result<Option<SecurityProfile>> {
+    let (kind, name) = match (&message, deprecated) {
+        (Some(message), _) => (known("profile type", message.profile_type)?, message.localhost_ref.as_str()),
+        (None, "") => return Ok(None),
+        (None, "runtime/default" | "docker/default") => (ProfileType::RuntimeDefault, ""),
+        (None, "unconfined") => (ProfileType::Unconfined, ""),
+        (None, name) if name.starts_with("localhost/") => (ProfileType::Localhost, name),
+        (None, name) => return Err(Error::Invalid(format!("unknown profile {name:?}"))),
+    };
+    Ok(Some(match kind {
+        ProfileType::RuntimeDefault => SecurityProfile::RuntimeDefault,
+        ProfileType::Unconfined => SecurityProfile::Unconfined,
+        ProfileType::Localhost => {
+            SecurityProfile::Localhost(name.strip_prefix("localhost/").unwrap_or(name).to_owned())
+        }
+    }))
+}
+
+pub(super) fn selinux(from: v1::SeLinuxOption) -> SeLinuxLabel {
+    let mut label = SeLinuxLabel::default();
+    (label.user, label.role, label.kind, label.level) = (from.user, from.role, from.r#type, from.level);
+    label
+}

@@ -1,0 +1,152 @@
+//! The seam's values as the messages that a server sends.
+
+use std::collections::HashMap;
+
+use cri_client::v1;
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::parse::STOP_SIGNAL;
+use crate::adapter::cri::{container, linux};
+use crate::seam::{
+    ContainerStatus, ImageStatus, Mount, NamespaceMode, Namespaces, Resources, SandboxConfig, SandboxState,
+    SandboxStatus,
+};
+
+pub(super) fn nanos(at: Timestamp) -> i64 {
+    i64::try_from(at.as_nanosecond()).unwrap_or(i64::MAX)
+}
+
+pub(super) fn count(value: u64) -> Option<v1::UInt64Value> {
+    Some(v1::UInt64Value { value })
+}
+
+/// What `crictl inspect` shows beside the status; values are JSON.
+pub(super) fn info(config: Option<&impl Serialize>) -> HashMap<String, String> {
+    let json = config.and_then(|config| serde_json::to_string(config).ok());
+    json.map(|json| ("info".to_owned(), format!("{{\"config\":{json}}}"))).into_iter().collect()
+}
+
+pub(super) fn sandbox_state(state: SandboxState) -> v1::PodSandboxState {
+    match state {
+        SandboxState::Ready => v1::PodSandboxState::SandboxReady,
+        SandboxState::NotReady => v1::PodSandboxState::SandboxNotready,
+    }
+}
+
+pub(super) fn sandbox(from: SandboxStatus, runtime_handler: String) -> v1::PodSandbox {
+    let (pod, attempt) = (from.pod, from.attempt);
+    v1::PodSandbox {
+        id: from.id.0,
+        metadata: Some(v1::PodSandboxMetadata {
+            name: pod.name,
+            uid: pod.uid,
+            namespace: pod.namespace,
+            attempt,
+        }),
+        state: sandbox_state(from.state).into(),
+        created_at: nanos(from.created_at),
+        labels: from.labels.into_iter().collect(),
+        annotations: from.annotations.into_iter().collect(),
+        runtime_handler,
+    }
+}
+
+pub(super) fn sandbox_status(from: SandboxStatus, config: Option<&SandboxConfig>) -> v1::PodSandboxStatus {
+    let options = Some(namespaces(&from, config));
+    let mut ips = from.ips.iter().map(ToString::to_string);
+    let network = v1::PodSandboxNetworkStatus {
+        ip: ips.next().unwrap_or_default(),
+        additional_ips: ips.map(|ip| v1::PodIp { ip }).collect(),
+    };
+    let v1::PodSandbox { id, metadata, state, created_at, labels, annotations, runtime_handler } =
+        sandbox(from, config.map(|config| config.runtime_handler.clone()).unwrap_or_default());
+    let (network, linux) =
+        (Some(network), Some(v1::LinuxPodSandboxStatus { namespaces: Some(v1::Namespace { options }) }));
+    v1::PodSandboxStatus {
+        id,
+        metadata,
+        state,
+        created_at,
+        network,
+        linux,
+        labels,
+        annotations,
+        runtime_handler,
+    }
+}
+
+/// A kubelet replaces a sandbox whose network mode is not its pod's. Where the runtime does not say, one without addresses has the host's.
+fn namespaces(status: &SandboxStatus, config: Option<&SandboxConfig>) -> v1::NamespaceOption {
+    let Some(config) = config else {
+        let network = if status.ips.is_empty() { NamespaceMode::Node } else { NamespaceMode::Pod };
+        return linux::namespaces(&Namespaces { network, ..Namespaces::default() });
+    };
+    let userns_options = config.linux.user_namespace.map(linux::user_namespace);
+    v1::NamespaceOption { userns_options, ..linux::namespaces(&config.linux.namespaces) }
+}
+
+/// A kubelet's image garbage collection spares the images whose IDs it finds in `image_id`, so a digest there is looked up in `images`.
+pub(super) fn container(from: ContainerStatus, images: &[ImageStatus]) -> v1::Container {
+    let image_id = images.iter().find(|image| image.repo_digests.contains(&from.image_ref));
+    let image = if from.image.is_empty() { from.image_ref.clone() } else { from.image };
+    v1::Container {
+        id: from.id.0,
+        pod_sandbox_id: from.sandbox.0,
+        metadata: Some(v1::ContainerMetadata { name: from.name, attempt: from.attempt }),
+        image: Some(v1::ImageSpec { user_specified_image: image.clone(), image, ..Default::default() }),
+        image_id: image_id.map_or(&from.image_ref, |image| &image.id).clone(),
+        image_ref: from.image_ref,
+        state: container::cri_state(from.state).into(),
+        created_at: nanos(from.created_at),
+        labels: from.labels.into_iter().collect(),
+        annotations: from.annotations.into_iter().filter(|(key, _)| key != STOP_SIGNAL).collect(),
+    }
+}
+
+pub(super) fn container_status(
+    from: ContainerStatus,
+    images: &[ImageStatus],
+    mounts: &[Mount],
+    resources: Option<&Resources>,
+) -> v1::ContainerStatus {
+    let signal =
+        from.annotations.get(STOP_SIGNAL).map(|name| name.replace('+', "PLUS").replace('-', "MINUS"));
+    let details = v1::ContainerStatus {
+        started_at: from.started_at.map_or(0, nanos),
+        finished_at: from.finished_at.map_or(0, nanos),
+        exit_code: from.exit_code,
+        reason: from.reason.as_str().to_owned(),
+        message: from.message.clone(),
+        mounts: mounts.iter().map(container::mount).collect(),
+        log_path: from.log_path.to_string_lossy().into_owned(),
+        resources: resources
+            .map(|all| v1::ContainerResources { linux: Some(linux::resources(all)), windows: None }),
+        stop_signal: signal.and_then(|name| v1::Signal::from_str_name(&name)).unwrap_or_default().into(),
+        ..Default::default()
+    };
+    let v1::Container {
+        id,
+        metadata,
+        image,
+        image_ref,
+        image_id,
+        state,
+        created_at,
+        labels,
+        annotations,
+        ..
+    } = container(from, images);
+    v1::ContainerStatus {
+        id,
+        metadata,
+        image,
+        image_ref,
+        image_id,
+        state,
+        created_at,
+        labels,
+        annotations,
+        ..details
+    }
+}

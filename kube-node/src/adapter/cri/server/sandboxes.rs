@@ -1,0 +1,101 @@
+//! The RPCs of sandboxes.
+
+use cri_client::v1;
+
+use super::find::{optional, selects};
+use super::{Service, admit, parse, report};
+use crate::seam::{SandboxFilter, SandboxStatus};
+use crate::{Error, Result};
+
+impl Service {
+    pub(super) async fn run_pod_sandbox(
+        &self,
+        request: v1::RunPodSandboxRequest,
+    ) -> Result<v1::RunPodSandboxResponse> {
+        let given = self.runtime.isolation(&request.runtime_handler).await?;
+        let config =
+            parse::sandbox(request.config.unwrap_or_default(), request.runtime_handler, given.cgroups)?;
+        admit::sandbox(&config, given)?;
+        let _lock = self.locks.lock(&config.pod.uid).await;
+        // A kubelet that has timed out asks again, and must not get a second sandbox.
+        let others = self.runtime.sandboxes(&SandboxFilter::of_pod(&config.pod.uid)).await?;
+        if let Some(twin) =
+            others.iter().find(|other| (&other.pod, other.attempt) == (&config.pod, config.attempt))
+        {
+            let SandboxStatus { pod, attempt, id, .. } = twin;
+            return Err(Error::Conflict(format!("sandbox {pod} attempt {attempt} already exists as {id}")));
+        }
+        Ok(v1::RunPodSandboxResponse { pod_sandbox_id: self.runtime.run_sandbox(&config).await?.0 })
+    }
+
+    pub(super) async fn stop_pod_sandbox(
+        &self,
+        request: v1::StopPodSandboxRequest,
+    ) -> Result<v1::StopPodSandboxResponse> {
+        if let Some(sandbox) = optional(self.sandbox(&request.pod_sandbox_id).await)? {
+            let _lock = self.locks.lock(&sandbox.pod.uid).await;
+            self.runtime.stop_sandbox(&sandbox.id).await?;
+        }
+        Ok(v1::StopPodSandboxResponse {})
+    }
+
+    pub(super) async fn remove_pod_sandbox(
+        &self,
+        request: v1::RemovePodSandboxRequest,
+    ) -> Result<v1::RemovePodSandboxResponse> {
+        if let Some(sandbox) = optional(self.sandbox(&request.pod_sandbox_id).await)? {
+            let _locks = (self.locks.lock(&sandbox.pod.uid).await, self.locks.lock(&sandbox.id.0).await);
+            self.runtime.remove_sandbox(&sandbox.id).await?;
+        }
+        Ok(v1::RemovePodSandboxResponse {})
+    }
+
+    pub(super) async fn pod_sandbox_status(
+        &self,
+        request: v1::PodSandboxStatusRequest,
+    ) -> Result<v1::PodSandboxStatusResponse> {
+        let timestamp = report::nanos(self.clock.now());
+        let sandbox = self.sandbox(&request.pod_sandbox_id).await?;
+        let config = self.runtime.inspect_sandbox(&sandbox.id).await?;
+        Ok(v1::PodSandboxStatusResponse {
+            containers_statuses: self.container_statuses(&sandbox.id).await?,
+            info: report::info(config.as_ref().filter(|_| request.verbose)),
+            status: Some(report::sandbox_status(sandbox, config.as_ref())),
+            timestamp,
+        })
+    }
+
+    pub(super) async fn list_pod_sandbox(
+        &self,
+        request: v1::ListPodSandboxRequest,
+    ) -> Result<v1::ListPodSandboxResponse> {
+        let mut items = Vec::new();
+        for sandbox in self.select_sandboxes(&request.filter.unwrap_or_default()).await? {
+            // One that is gone by now has no handler.
+            let config = optional(self.runtime.inspect_sandbox(&sandbox.id).await)?.flatten();
+            items.push(report::sandbox(
+                sandbox,
+                config.map(|config| config.runtime_handler).unwrap_or_default(),
+            ));
+        }
+        Ok(v1::ListPodSandboxResponse { items })
+    }
+
+    /// A notification: the kubelet has changed the pod's cgroup itself.
+    pub(super) async fn update_pod_sandbox_resources(
+        &self,
+        request: v1::UpdatePodSandboxResourcesRequest,
+    ) -> Result<v1::UpdatePodSandboxResourcesResponse> {
+        self.sandbox(&request.pod_sandbox_id).await.map(|_| v1::UpdatePodSandboxResourcesResponse {})
+    }
+
+    pub(super) async fn select_sandboxes(&self, filter: &v1::PodSandboxFilter) -> Result<Vec<SandboxStatus>> {
+        let mut all = self.runtime.sandboxes(&SandboxFilter::default()).await?;
+        all.retain(|sandbox| {
+            selects(&filter.id, &sandbox.id.0)
+                && filter.state.is_none_or(|wanted| wanted.state() == report::sandbox_state(sandbox.state))
+                && filter.label_selector.iter().all(|(key, value)| sandbox.labels.get(key) == Some(value))
+        });
+        Ok(all)
+    }
+}

@@ -1,0 +1,68 @@
+//! Our CRI client against our CRI server, over a socket.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cri_client::{Client, Error, v1};
+use futures::StreamExt;
+use kube_node::Clock;
+use kube_node::adapter::cri::{CriRuntime, CriServer};
+use kube_node::seam::Runtime;
+use kube_node::testing::{RuntimeHarness, runtime_checks};
+use tokio::net::{TcpListener, UnixListener};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// Serves `runtime` in `dir` until the guard is dropped.
+pub(crate) async fn serve(runtime: Arc<dyn Runtime>, dir: &Path) -> (Client, DropGuard) {
+    let (path, shutdown) = (dir.join("cri.sock"), CancellationToken::new());
+    let (socket, streams) =
+        (UnixListener::bind(&path).unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    tokio::spawn(CriServer::new(runtime, Clock::system()).serve(socket, streams, shutdown.clone()));
+    (Client::connect(path, cri_client::Config::default()).await.unwrap(), shutdown.drop_guard())
+}
+
+#[tokio::test]
+async fn a_served_runtime_keeps_the_contract() {
+    let dir = tempfile::tempdir().unwrap();
+    let direct = crate::fake::harness(dir.path()).await;
+    let (client, _server) = serve(direct.runtime.clone(), dir.path()).await;
+    let runtime = Arc::new(CriRuntime::over(client).await.unwrap());
+    runtime_checks().run(&RuntimeHarness { runtime, ..direct }).await;
+}
+
+#[tokio::test]
+async fn a_kubelet_gets_what_it_relies_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let (client, _server) = serve(crate::fake::harness(dir.path()).await.runtime, dir.path()).await;
+    let mut events = client.container_events().await.unwrap();
+    let config = host_network_pod();
+    let run = v1::RunPodSandboxRequest { config: Some(config), ..Default::default() };
+    let pod_sandbox_id = client.run_pod_sandbox(run.clone()).await.unwrap().pod_sandbox_id;
+    let retried = client.run_pod_sandbox(run).await;
+    assert!(
+        matches!(&retried, Err(Error::Invalid { message, .. }) if message.contains("exists")),
+        "{retried:?}"
+    );
+
+    let event = events.next().await.unwrap().unwrap();
+    assert_eq!(event.container_event_type(), v1::ContainerEventType::ContainerStartedEvent);
+    let request = v1::PodSandboxStatusRequest { pod_sandbox_id, verbose: false };
+    let status = client.pod_sandbox_status(request).await.unwrap().status;
+    assert_eq!(event.pod_sandbox_status, status);
+    let namespaces = status.unwrap().linux.unwrap().namespaces.unwrap().options.unwrap();
+    assert_eq!(namespaces.network(), v1::NamespaceMode::Node);
+
+    let checkpoint = client.checkpoint_container(Default::default()).await;
+    assert!(matches!(checkpoint, Err(Error::Unsupported { .. })), "{checkpoint:?}");
+}
+
+fn host_network_pod() -> v1::PodSandboxConfig {
+    let namespace_options =
+        Some(v1::NamespaceOption { network: v1::NamespaceMode::Node.into(), ..Default::default() });
+    let security_context = Some(v1::LinuxSandboxSecurityContext { namespace_options, ..Default::default() });
+    v1::PodSandboxConfig {
+        metadata: Some(v1::PodSandboxMetadata { name: "web".into(), uid: "1".into(), ..Default::default() }),
+        linux: Some(v1::LinuxPodSandboxConfig { security_context, ..Default::default() }),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,76 @@
+//! The embedded runtime behind the CRI server.
+
+use std::sync::Arc;
+
+use cri_client::v1;
+use kube_node::adapter::cri::CriRuntime;
+use kube_node::seam::{ContainerConfig, Mount, NamespaceMode, Runtime};
+use kube_node::testing::{RuntimeHarness, image_suite, runtime_checks};
+
+use super::node::{IMAGE, Node, build_image, skip};
+use crate::cri::server::serve;
+
+const NAMED: &str = "docker.io/library/tools:latest";
+
+#[tokio::test]
+async fn root_the_embedded_runtime_keeps_the_contract_over_cri() {
+    if skip() {
+        return;
+    }
+    let node = Node::start().await;
+    build_image(&node.runtime, NAMED).await;
+    let (client, _server) = serve(Arc::new(node.runtime.clone()), node.dir.path()).await;
+    let runtime = Arc::new(CriRuntime::over(client).await.unwrap());
+    let mut harness =
+        RuntimeHarness::with_shell(runtime.clone(), NAMED, &["sh"], node.dir.path().join("logs"));
+    // Not where the same pods of the direct run are.
+    harness.cgroup_parent = "/kube-node-test/cri".into();
+    runtime_checks().run(&harness).await;
+    image_suite(&*runtime.images(), NAMED).await;
+    for root in std::fs::read_dir("/sys/fs/cgroup")
+        .unwrap()
+        .flatten()
+        .map(|entry| entry.path())
+        .chain(["/sys/fs/cgroup".into()])
+    {
+        let _absent = std::fs::remove_dir(root.join("kube-node-test/cri"));
+    }
+    node.finish().await;
+}
+
+#[tokio::test]
+async fn root_crictl_finds_a_container_of_our_kubelet_by_a_prefix() {
+    if skip() {
+        return;
+    }
+    let node = Node::start().await;
+    let (client, _server) = serve(Arc::new(node.runtime.clone()), node.dir.path()).await;
+    let mount =
+        Mount { host_path: node.dir.path().join("logs"), container_path: "/logs".into(), ..Mount::default() };
+    let command = ["sleep", "1000"].map(str::to_owned).to_vec();
+    let mut config = ContainerConfig {
+        name: "c".into(),
+        image: IMAGE.into(),
+        command,
+        mounts: vec![mount],
+        ..Default::default()
+    };
+    config.linux.security.namespaces.pid = NamespaceMode::Container;
+    let id = node.run(&node.sandbox("web").await, config).await.0;
+
+    let container_id = id[..13].to_owned();
+    let request = v1::ContainerStatusRequest { container_id: container_id.clone(), verbose: true };
+    let answer = client.container_status(request).await.unwrap();
+    let (status, image) =
+        (answer.status.unwrap(), node.runtime.images().status(IMAGE).await.unwrap().unwrap());
+    assert_eq!(
+        (status.id, status.image_id, status.mounts[0].container_path.as_str()),
+        (id, image.id, "/logs")
+    );
+    assert!(answer.info["info"].contains("sleep"), "{:?}", answer.info);
+
+    let cmd = ["sh", "-c", "printf %100000s x"].map(str::to_owned).to_vec();
+    let output = client.exec_sync(v1::ExecSyncRequest { container_id, cmd, timeout: 0 }).await.unwrap();
+    assert_eq!(output.stdout.len(), 100_000, "more than a probe keeps");
+    node.finish().await;
+}
