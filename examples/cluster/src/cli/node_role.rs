@@ -1,6 +1,7 @@
 //! What a node's process needs beside the kubelet: the embedded runtime with its network or one that speaks CRI, and the kubelet's HTTP
 //! interface over TLS.
 
+pub(crate) mod cri;
 pub(crate) mod images;
 
 use std::net::SocketAddr;

@@ -1,5 +1,6 @@
 mod envtest;
 mod image;
+mod runtime;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -41,6 +42,8 @@ enum Machines {
     Token(TokenCommand),
     /// Manage the images of the node on this machine.
     Image(image::ImageCommand),
+    /// Run only the embedded container runtime, and serve it over CRI to a kubelet of your choice.
+    Runtime(Box<runtime::RuntimeCommand>),
     /// Run the cluster, or this machine's node, as a systemd service.
     #[command(subcommand)]
     Service(ServiceCommand),
@@ -124,6 +127,7 @@ impl Command {
             }
             Some(Machines::Token(command)) => command.run().await,
             Some(Machines::Image(command)) => command.run(shutdown).await,
+            Some(Machines::Runtime(command)) => command.run(shutdown).await,
             Some(Machines::Service(command)) => {
                 let interrupted = || Err("interrupted: see `systemctl status cluster` for its state".into());
                 shutdown.run_until_cancelled(command.run()).await.unwrap_or_else(interrupted)

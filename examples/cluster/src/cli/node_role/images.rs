@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use futures::future::{BoxFuture, FutureExt, join};
+use futures::future::{BoxFuture, FutureExt, join3};
 use kube_node::image::{CredentialProviders, ImportFolder, RegistryAccess};
 use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{NetworkPlugin, Runtime};
@@ -53,7 +53,7 @@ impl ImageFlags {
         }
     }
 
-    /// The embedded runtime over `dir` with its registries, and the work that imports `images/` and serves `cluster image`. That never ends, and
+    /// The embedded runtime over `dir` with its registries, and the work that imports `images/` and serves `cluster image` and CRI. That never ends, and
     /// has to run before pods get images that are missing.
     ///
     /// # Errors
@@ -68,7 +68,8 @@ impl ImageFlags {
         let runtime = open_embedded_with(dir, network).await?;
         runtime.image_store().set_registry_access(access);
         let serving = server::listen(dir, runtime.images(), Some(runtime.image_store().clone()))?;
-        let work = join(folder.watch(runtime.image_store()), serving).map(drop).boxed();
+        let cri = super::cri::listen(dir, Arc::new(runtime.clone())).await?;
+        let work = join3(folder.watch(runtime.image_store()), serving, cri).map(drop).boxed();
         Ok((runtime, work))
     }
 

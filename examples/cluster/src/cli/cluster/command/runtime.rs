@@ -1,0 +1,53 @@
+//! `cluster runtime`: the embedded runtime without a kubelet.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use ipnet::IpNet;
+use kube_node::seam::{Runtime, SandboxFilter};
+use tokio_util::sync::CancellationToken;
+
+use crate::cli::node_role::{ImageFlags, cri, pod_network};
+use crate::cli::progress::Progress;
+use crate::cli::state_dir::StateDir;
+use crate::cli::{Failure, machine, systemd};
+
+/// Flags of `cluster runtime`.
+#[derive(Args, Debug)]
+pub(super) struct RuntimeCommand {
+    /// Directory for images, containers and the socket cri.sock.
+    #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// This node's pod CIDRs, for use without a kubelet that reports them.
+    #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
+    pod_cidr: Vec<IpNet>,
+    /// The cluster's pod CIDRs; traffic between them is not masqueraded.
+    #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
+    cluster_cidr: Vec<IpNet>,
+    /// Mirrors, credentials and certificates of registries, in the format of k3s [default: registries.yaml in the data directory].
+    #[arg(long, value_parser = machine::absolute, value_name = "FILE")]
+    private_registry: Option<PathBuf>,
+}
+
+impl RuntimeCommand {
+    /// Serves until `shutdown`; containers keep running.
+    pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
+        let (dir, mut progress) = (&self.data_dir, Progress::new());
+        let _ours = StateDir::open(dir)?;
+        let images = ImageFlags { private_registry: self.private_registry.clone(), ..ImageFlags::default() };
+        let (runtime, work) =
+            images.open_embedded(dir, Arc::new(pod_network(dir, &self.cluster_cidr)?)).await?;
+        if !self.pod_cidr.is_empty() {
+            runtime.set_pod_cidrs(&self.pod_cidr).await?;
+        }
+        let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
+        progress.ready(
+            "containers",
+            &format!("unix://{}, {adopted} pods adopted", dir.join(cri::SOCKET).display()),
+        );
+        systemd::notify("READY=1");
+        shutdown.run_until_cancelled(work).await;
+        Ok(())
+    }
+}
