@@ -1,0 +1,220 @@
+//! A `Runtime` of your own: containers are plain processes of this machine, with no image and no isolation. It runs the checks of the
+//! contract suite that apply to it. `Node::new` would put it into a cluster, and `CriServer::new` under any kubelet.
+//!
+//! `cargo run --example custom_runtime`
+#![expect(clippy::print_stdout, reason = "an example shows what it does")]
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::Ipv4Addr;
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jiff::Timestamp;
+use kube_node::seam::{
+    ContainerConfig, ContainerFilter, ContainerId, ContainerReason as Reason, ContainerState as State,
+    ContainerStatus, Error, Result, Runtime, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId,
+    SandboxState, SandboxStatus,
+};
+use kube_node::testing::{RuntimeHarness, runtime_checks};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
+use tokio::process::{Child, Command};
+use tokio::sync::{Mutex, watch};
+use tokio::time::timeout;
+
+#[derive(Default)]
+struct Processes {
+    sandboxes: Mutex<BTreeMap<SandboxId, SandboxStatus>>,
+    containers: Mutex<BTreeMap<ContainerId, Container>>,
+    counter: AtomicU32,
+}
+
+#[derive(Clone)]
+struct Container {
+    config: ContainerConfig,
+    status: watch::Sender<ContainerStatus>,
+    group: Option<Pid>,
+}
+
+#[async_trait]
+impl Runtime for Processes {
+    async fn info(&self) -> Result<RuntimeInfo> {
+        let (name, version) = ("processes".into(), "0.1.0".into());
+        Ok(RuntimeInfo { name, version, ready: true, network_ready: true, ..Default::default() })
+    }
+
+    async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
+        let SandboxConfig { pod, attempt, labels, annotations, runtime_handler, .. } = config.clone();
+        if !runtime_handler.is_empty() {
+            return Err(Error::Invalid(format!("unknown handler {runtime_handler}")));
+        }
+        let number = self.counter.fetch_add(1, Ordering::Relaxed);
+        // Every address of 127.0.0.0/8 is this machine's.
+        let (id, ips) =
+            (SandboxId(format!("pod-{number}")), vec![Ipv4Addr::from(0x7f01_0001 + number).into()]);
+        let (state, created_at) = (SandboxState::Ready, Timestamp::now());
+        let status =
+            SandboxStatus { id: id.clone(), pod, attempt, state, created_at, ips, labels, annotations };
+        self.sandboxes.lock().await.insert(id.clone(), status);
+        Ok(id)
+    }
+
+    async fn stop_sandbox(&self, id: &SandboxId) -> Result<()> {
+        self.sandboxes.lock().await.entry(id.clone()).and_modify(|one| one.state = SandboxState::NotReady);
+        for container in
+            self.containers(&ContainerFilter { sandbox: Some(id.clone()), ..Default::default() }).await?
+        {
+            self.stop_container(&container.id, Duration::ZERO, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_sandbox(&self, id: &SandboxId) -> Result<()> {
+        self.stop_sandbox(id).await?;
+        self.containers.lock().await.retain(|_, one| one.status.borrow().sandbox != *id);
+        self.sandboxes.lock().await.remove(id);
+        Ok(())
+    }
+
+    async fn sandboxes(&self, filter: &SandboxFilter) -> Result<Vec<SandboxStatus>> {
+        Ok(self.sandboxes.lock().await.values().filter(|one| filter.matches(one)).cloned().collect())
+    }
+
+    async fn create_container(
+        &self,
+        sandbox: &SandboxId,
+        config: &ContainerConfig,
+        pod: &SandboxConfig,
+    ) -> Result<ContainerId> {
+        let state = self.sandboxes.lock().await.get(sandbox).map(|one| one.state);
+        let id = ContainerId(format!("{sandbox}-{}-{}", config.name, config.attempt));
+        let mut containers = self.containers.lock().await;
+        if state.ok_or_else(|| Error::not_found("sandbox", &sandbox.0))? != SandboxState::Ready
+            || containers.contains_key(&id)
+        {
+            return Err(Error::Conflict(format!("{id} exists, or its sandbox is stopped")));
+        }
+        let status = watch::Sender::new(ContainerStatus {
+            id: id.clone(),
+            sandbox: sandbox.clone(),
+            name: config.name.clone(),
+            attempt: config.attempt,
+            state: State::Created,
+            created_at: Timestamp::now(),
+            image: config.user_image.clone(),
+            image_ref: config.image.clone(),
+            labels: config.labels.clone(),
+            annotations: config.annotations.clone(),
+            log_path: pod.log_dir.join(&config.log_path),
+            ..Default::default()
+        });
+        containers.insert(id.clone(), Container { config: config.clone(), status, group: None });
+        Ok(id)
+    }
+
+    async fn start_container(&self, id: &ContainerId) -> Result<()> {
+        let mut containers = self.containers.lock().await;
+        let container = containers.get_mut(id).ok_or_else(|| Error::not_found("container", &id.0))?;
+        if container.status.borrow().state != State::Created {
+            return Err(Error::Conflict(format!("{id} has been started before")));
+        }
+        let child = spawn(&container.config).map_err(|error| Error::Failed(error.to_string()));
+        let child = child.inspect_err(|_| exited(&container.status, 128, Reason::StartError))?;
+        container.group = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
+        container.status.send_modify(|status| {
+            (status.state, status.started_at) = (State::Running, Some(Timestamp::now()))
+        });
+        tokio::spawn(supervise(child, container.status.clone()));
+        Ok(())
+    }
+
+    async fn stop_container(&self, id: &ContainerId, grace: Duration, _signal: Option<&str>) -> Result<()> {
+        let container = self.containers.lock().await.get(id).cloned();
+        let Some(Container { status, group: Some(group), .. }) = container else { return Ok(()) };
+        for (signal, patience) in [(Signal::TERM, grace), (Signal::KILL, Duration::MAX)] {
+            if status.borrow().state == State::Running && !patience.is_zero() {
+                let _gone = kill_process_group(group, signal);
+                let mut changes = status.subscribe();
+                let _deaf = timeout(patience, changes.wait_for(|now| now.state == State::Exited)).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn remove_container(&self, id: &ContainerId) -> Result<()> {
+        self.stop_container(id, Duration::ZERO, None).await?;
+        self.containers.lock().await.remove(id);
+        Ok(())
+    }
+
+    async fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>> {
+        let containers = self.containers.lock().await;
+        Ok(containers
+            .values()
+            .map(|one| one.status.borrow().clone())
+            .filter(|one| filter.matches(one))
+            .collect())
+    }
+}
+
+fn spawn(config: &ContainerConfig) -> std::io::Result<Child> {
+    let mut words = config.command.iter().chain(&config.args);
+    let mut command = Command::new(words.next().ok_or(std::io::ErrorKind::InvalidInput)?);
+    command.args(words).envs(config.envs.iter().cloned()).process_group(0);
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
+}
+
+/// Writes a process's log, and then its exit status.
+async fn supervise(mut child: Child, status: watch::Sender<ContainerStatus>) {
+    let (path, stdout, stderr) = (status.borrow().log_path.clone(), child.stdout.take(), child.stderr.take());
+    let (exit, ..) = tokio::join!(child.wait(), log(stdout, "stdout", &path), log(stderr, "stderr", &path));
+    let code =
+        exit.ok().and_then(|exit| exit.code().or(exit.signal().map(|signal| 128 + signal))).unwrap_or(255);
+    exited(&status, code, if code == 0 { Reason::Completed } else { Reason::Error });
+}
+
+async fn log(stream: Option<impl AsyncRead + Unpin>, name: &str, path: &Path) -> Option<()> {
+    std::fs::create_dir_all(path.parent()?).ok()?;
+    let (mut lines, mut file) = (
+        BufReader::new(stream?).lines(),
+        std::fs::File::options().create(true).append(true).open(path).ok()?,
+    );
+    while let Some(line) = lines.next_line().await.ok()? {
+        file.write_all(format!("{} {name} F {line}\n", Timestamp::now()).as_bytes()).ok()?;
+    }
+    Some(())
+}
+
+fn exited(status: &watch::Sender<ContainerStatus>, code: i32, reason: Reason) {
+    status.send_modify(|status| {
+        (status.state, status.exit_code, status.reason) = (State::Exited, code, reason);
+        status.finished_at = Some(Timestamp::now());
+    });
+}
+
+#[tokio::main]
+async fn main() -> std::io::Result<()> {
+    let logs = tempfile::tempdir()?;
+    let harness =
+        RuntimeHarness::with_shell(Arc::new(Processes::default()), "host", &["sh"], logs.path().into());
+    // It has no exec, attach, log rotation or metrics.
+    let checks = runtime_checks().skip(&[
+        "streams",
+        "containers::print_into_their_log",
+        "containers::are_measured_while_they_run",
+    ]);
+    checks.run(&harness).await;
+    println!("passed:\n  {}", checks.names().join("\n  "));
+    Ok(())
+}
+
+#[test]
+fn it_keeps_the_contract() {
+    main().unwrap();
+}
