@@ -8,6 +8,7 @@ mod figures;
 mod ingress;
 mod memory;
 mod netproxy;
+mod node;
 mod sched;
 mod store;
 
@@ -24,7 +25,7 @@ use figures::{Figure, per_second};
 #[derive(Parser)]
 #[command(version)]
 struct Flags {
-    /// Folder of the stock part's binaries (etcd, kube-scheduler, kube-controller-manager, kube-proxy, nginx); without it only our part
+    /// Folder of the stock part's binaries (etcd, kube-scheduler, kube-controller-manager, kube-proxy, kubelet, nginx); without it only our part
     /// runs.
     #[arg(long, global = true, value_name = "DIR")]
     peer_bin: Option<PathBuf>,
@@ -52,6 +53,9 @@ enum What {
     Netproxy(netproxy::Options),
     /// Small answers through the proxy of Ingresses; with a peer, beside nginx. Needs root.
     Ingress,
+    /// Our kubelet and runtime: pod starts, memory, idle CPU and leaks; with a peer, beside a stock kubelet with containerd. Needs root,
+    /// a static busybox, and `cluster` and `kubelet` beside this program.
+    Node(node::Options),
     /// The whole cluster: starts, memory and 100 pods; needs root.
     Cluster,
     /// `TestCluster`: its start, with a peer beside a stock kube-apiserver's, and the memory of 100 in one process.
@@ -73,6 +77,7 @@ fn main() -> ExitCode {
             What::Ctrl(options) => ctrl::run(flags.peer_bin.as_deref(), &options).await?,
             What::Netproxy(options) => netproxy::run(flags.peer_bin.as_deref(), &options).await?,
             What::Ingress => ingress::run(flags.peer_bin.as_deref()).await?,
+            What::Node(options) => node::run(flags.peer_bin.as_deref(), options).await?,
             What::Cluster => cluster::run().await?,
             What::TestCluster => api::test_clusters::run(flags.peer_bin.as_deref()).await?,
         };

@@ -1,0 +1,165 @@
+//! One kubelet with its runtime, under a control plane of its own.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use examples::{client, volumes};
+use k8s_openapi::api::core::v1::{Node, ServiceAccount};
+use kube::{Api, Client};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep};
+
+use super::census::Holdings;
+use super::machine::{IP, Machine};
+use crate::Failure;
+
+/// How long a start or a round may take.
+pub(super) const LIMIT: Duration = Duration::from_secs(300);
+pub(super) const NODE: &str = "measured";
+
+#[derive(Clone, Copy)]
+pub(super) enum Kind<'a> {
+    Ours,
+    /// The folder with `kubelet`.
+    Stock(&'a Path),
+}
+
+pub(super) struct Side {
+    pub(super) is_stock: bool,
+    pub(super) client: Client,
+    /// The kubelet's root directory.
+    pub(super) root: PathBuf,
+    pub(super) cgroups: Vec<PathBuf>,
+    /// What the node held before its first pod.
+    pub(super) empty: Holdings,
+    pub(super) control_plane: Child,
+    node: Vec<Child>,
+}
+
+impl Side {
+    pub(super) async fn start(kind: Kind<'_>, machine: &Machine) -> Result<Self, Failure> {
+        let is_stock = matches!(kind, Kind::Stock(_));
+        let dir = machine.dir.join(if is_stock { "stock" } else { "ours" });
+        fs::create_dir_all(dir.join("kubelet/images"))?;
+        let (control_plane, client) = control_plane(&dir).await?;
+        let node = match kind {
+            Kind::Ours => {
+                fs::copy(machine.dir.join("images.tar"), dir.join("kubelet/images/images.tar"))?;
+                vec![kubelet(&std::env::current_exe()?.with_file_name("kubelet"), &dir, machine, None)?]
+            }
+            Kind::Stock(folder) => {
+                let (runtime, socket) = containerd(&dir, machine).await?;
+                vec![kubelet(&folder.join("kubelet"), &dir, machine, Some(&socket))?, runtime]
+            }
+        };
+        let nodes = Api::<Node>::all(client.clone());
+        until(&dir.join("kubelet.log"), async || nodes.get(NODE).await.ok().filter(takes_pods)).await?;
+        let (root, cgroups) = (dir.join("kubelet"), machine.cgroups()?);
+        let side = Self { is_stock, client, root, cgroups, empty: Holdings::default(), control_plane, node };
+        Ok(Self { empty: Holdings::of(&side).await?, ..side })
+    }
+
+    pub(super) async fn stop(self) -> Result<(), Failure> {
+        for mut child in self.node.into_iter().chain([self.control_plane]) {
+            let pid = child
+                .id()
+                .and_then(|pid| Pid::from_raw(pid.cast_signed()))
+                .ok_or("a process has ended early")?;
+            kill_process(pid, Signal::TERM)?;
+            tokio::time::timeout(LIMIT, child.wait()).await??;
+        }
+        Ok(())
+    }
+}
+
+fn takes_pods(node: &Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+        && node.spec.as_ref().is_some_and(|spec| spec.taints.as_ref().is_none_or(Vec::is_empty))
+}
+
+/// `cluster`, whose own node is simulated and gets none of the pods.
+async fn control_plane(dir: &Path) -> Result<(Child, Client), Failure> {
+    let (data, log) = (dir.join("cluster"), dir.join("cluster.log"));
+    let mut command = Command::new(std::env::current_exe()?.with_file_name("cluster"));
+    command.args(["--runtime", "fake", "--no-demo", "--kubelet-port", "10260", "--pod-network", "none"]);
+    let child = spawn(command.arg("--data-dir").arg(&data), &log)?;
+    until(&log, async || fs::read_to_string(&log).ok().filter(|said| said.contains("Ctrl-C"))).await?;
+    let client = client::from_kubeconfig(&data.join("admin.kubeconfig")).await?;
+    let accounts = Api::<ServiceAccount>::default_namespaced(client.clone());
+    until(&log, async || accounts.get("default").await.ok()).await?;
+    Ok((child, client))
+}
+
+/// Both kubelets read the same file: the defaults, but for what this machine needs.
+fn kubelet(program: &Path, dir: &Path, machine: &Machine, socket: Option<&Path>) -> Result<Child, Failure> {
+    let config = json!({
+        "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
+        "cgroupRoot": machine.cgroup, "cgroupDriver": "cgroupfs", "failCgroupV1": false, "failSwapOn": false,
+        "maxPods": 250, "enableServer": false, "resolvConf": "/dev/null", "podLogsDir": dir.join("logs"),
+        "evictionHard": {"memory.available": "100Mi"}, "imageGCHighThresholdPercent": 100,
+    });
+    fs::write(dir.join("kubelet.json"), config.to_string())?;
+    let (mut command, labels) =
+        (Command::new(program), format!("{}={}", volumes::FOLDERS.0, volumes::FOLDERS.1));
+    command.args(["--hostname-override", NODE, "--node-ip", IP, "--node-labels", &labels]);
+    command.arg("--config").arg(dir.join("kubelet.json")).arg("--root-dir").arg(dir.join("kubelet"));
+    command.arg("--kubeconfig").arg(dir.join("cluster/admin.kubeconfig"));
+    command.args(socket.map(|socket| format!("--container-runtime-endpoint=unix://{}", socket.display())));
+    spawn(&mut command, &dir.join("kubelet.log"))
+}
+
+/// With runc, overlayfs, and the CNI plugins ptp and host-local; with the images.
+async fn containerd(dir: &Path, machine: &Machine) -> Result<(Child, PathBuf), Failure> {
+    let plugins =
+        ["/opt/cni/bin", "/usr/lib/cni"].into_iter().find(|folder| Path::new(folder).join("ptp").exists());
+    let (plugins, at, socket) =
+        (plugins.ok_or("no CNI plugins are installed")?, dir.display(), dir.join("containerd.sock"));
+    let config = format!(
+        r#"version = 2
+        root = "{at}/containerd"
+        grpc.address = "{at}/containerd.sock"
+        plugins."io.containerd.internal.v1.opt".path = "{at}/opt"
+        [plugins."io.containerd.grpc.v1.cri"]
+        sandbox_image = "localhost/pause:1"
+        restrict_oom_score_adj = true
+        cni = {{ bin_dir = "{plugins}", conf_dir = "{at}/cni", conf_template = "{at}/pods.conflist" }}"#
+    );
+    let ipam = json!({"type": "host-local", "ranges": [[{"subnet": "{{.PodCIDR}}"}]], "routes": [{"dst": "0.0.0.0/0"}]});
+    let network = json!({"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": ipam}]});
+    fs::write(dir.join("pods.conflist"), network.to_string())?;
+    fs::write(dir.join("containerd.toml"), config)?;
+    let log = dir.join("containerd.log");
+    let child = spawn(Command::new("containerd").arg("--config").arg(dir.join("containerd.toml")), &log)?;
+    let mut import = Command::new("ctr");
+    import
+        .arg("--address")
+        .arg(&socket)
+        .args(["--namespace", "k8s.io", "images", "import"])
+        .arg(machine.dir.join("images.tar"));
+    until(&log, async || import.output().await.ok().filter(|output| output.status.success())).await?;
+    Ok((child, socket))
+}
+
+fn spawn(command: &mut Command, log: &Path) -> Result<Child, Failure> {
+    let log = File::create(log)?;
+    let child = command.stdout(log.try_clone()?).stderr(log).kill_on_drop(true).spawn();
+    Ok(child.map_err(|error| format!("{}: {error}", command.as_std().get_program().display()))?)
+}
+
+/// Waits for a program to start; the error has the end of its log.
+async fn until<T>(log: &Path, mut look: impl AsyncFnMut() -> Option<T>) -> Result<T, Failure> {
+    let end = Instant::now() + Duration::from_secs(60);
+    while Instant::now() < end {
+        if let Some(found) = look().await {
+            return Ok(found);
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    let said = fs::read_to_string(log)?;
+    let last: Vec<&str> = said.lines().skip(said.lines().count().saturating_sub(20)).collect();
+    Err(format!("not ready after a minute; {} ends with:\n{}", log.display(), last.join("\n")).into())
+}
