@@ -56,6 +56,18 @@ impl IdRange {
     }
 }
 
+/// Who a container's first process is, with what its image adds.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct ContainerUser {
+    /// The user ID.
+    pub uid: u32,
+    /// The primary group ID.
+    pub gid: u32,
+    /// All its groups.
+    pub supplemental_groups: Vec<u32>,
+}
+
 /// An SELinux label; what is empty is the runtime's to choose.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -46,7 +46,7 @@ pub use container::{
 pub use error::{Error, Result};
 pub use event::{RuntimeEvent, RuntimeEventKind};
 pub use image::{FsUsage, ImageService, ImageStatus, RegistryAuth};
-pub use isolation::{IdRange, Isolation, SeLinuxLabel};
+pub use isolation::{ContainerUser, IdRange, Isolation, SeLinuxLabel};
 pub use network::{Bandwidth, NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork};
 pub use probe::Probe;
 pub use runtime::{Runtime, RuntimeInfo};

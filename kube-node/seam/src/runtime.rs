@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 
 use super::{
-    ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, DuplexStream, ExecOutput,
-    ExecRequest, ExecSession, ImageService, Isolation, NodeStats, Resources, RuntimeEvent, SandboxConfig,
-    SandboxFilter, SandboxId, SandboxStatus,
+    ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, ContainerUser,
+    DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation, NodeStats, Resources,
+    RuntimeEvent, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 use crate::{Error, Probe, Result, defaults};
 
@@ -91,6 +91,12 @@ pub trait Runtime: Send + Sync {
     /// The configuration that a container was made with, for `ContainerStatus` of a CRI server: a stock kubelet finds the termination
     /// message by its mounts. `None`, the default, is for runtimes that do not keep it.
     async fn inspect_container(&self, id: &ContainerId) -> Result<Option<ContainerConfig>> {
+        let _ = id;
+        Ok(None)
+    }
+
+    /// The user and groups of a container's first process. `None`, the default, is for runtimes that do not say.
+    async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
         let _ = id;
         Ok(None)
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use kube_node_host::oci::{AppArmor, Hooks, Seccomp, Spec};
 use kube_node_host::private::{private_folder, replace};
-use kube_node_seam::{ContainerState, NamespaceMode};
+use kube_node_seam::{ContainerState, ContainerUser, NamespaceMode};
 use kube_node_seam::{Error, Result};
 
 use super::record::{ContainerRecord, SandboxRecord};
@@ -55,6 +55,15 @@ impl Inner {
             replace(&folder.join("config.json"), &config)
         };
         write().map_err(Error::io(format!("create container {}", record.id)))
+    }
+
+    /// The user in a container's bundle; `None` while that is being written or removed.
+    pub(super) async fn user_of(&self, record: &ContainerRecord) -> Option<ContainerUser> {
+        let file = self.layout.container(&record.sandbox, &record.id).join("config.json");
+        let spec: Spec = serde_json::from_slice(&tokio::fs::read(file).await.ok()?).ok()?;
+        let (found, mut user) = (spec.process.user, ContainerUser::default());
+        (user.uid, user.gid, user.supplemental_groups) = (found.uid, found.gid, found.additional_gids);
+        Some(user)
     }
 
     /// Adds CDI devices to a specification. Their files are not read for containers that have none.

@@ -13,9 +13,9 @@ use kube_node_host::kernel;
 use kube_node_host::private::private_folder;
 use kube_node_seam::{
     CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState,
-    ContainerStats, ContainerStatus, DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageRef,
-    ImageService, ImageStatus, Isolation, RegistryAuth, Resources, Runtime, RuntimeEvent, RuntimeEventKind,
-    RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+    ContainerStats, ContainerStatus, ContainerUser, DuplexStream, ExecOutput, ExecRequest, ExecSession,
+    FsUsage, ImageRef, ImageService, ImageStatus, Isolation, RegistryAuth, Resources, Runtime, RuntimeEvent,
+    RuntimeEventKind, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 use kube_node_seam::{Error, Result};
 use parking_lot::{Mutex, MutexGuard};
@@ -299,6 +299,10 @@ impl Runtime for EmbeddedRuntime {
 
     async fn inspect_container(&self, id: &ContainerId) -> Result<Option<ContainerConfig>> {
         Ok(Some(self.inner.container(&id.0)?.config))
+    }
+
+    async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
+        Ok(self.inner.user_of(&self.inner.container(&id.0)?).await)
     }
 
     async fn remove_container(&self, id: &ContainerId) -> Result<()> {

@@ -7,7 +7,8 @@ use cri_client::{Client, Error, v1};
 use futures::StreamExt;
 use kube_node::Clock;
 use kube_node::adapter::cri::{CriRuntime, CriServer};
-use kube_node::seam::Runtime;
+use kube_node::runtime::fake::FakeRuntime;
+use kube_node::seam::{Runtime, SandboxFilter};
 use kube_node::testing::{RuntimeHarness, runtime_checks};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -17,7 +18,8 @@ pub(crate) async fn serve(runtime: Arc<dyn Runtime>, dir: &Path) -> (Client, Dro
     let (path, shutdown) = (dir.join("cri.sock"), CancellationToken::new());
     let (socket, streams) =
         (UnixListener::bind(&path).unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-    tokio::spawn(CriServer::new(runtime, Clock::system()).serve(socket, streams, shutdown.clone()));
+    let server = CriServer::new(runtime, Clock::system()).with_pod_cidr_file(dir.join("pod-cidrs"));
+    tokio::spawn(server.serve(socket, streams, shutdown.clone()));
     (Client::connect(path, cri_client::Config::default()).await.unwrap(), shutdown.drop_guard())
 }
 
@@ -54,6 +56,23 @@ async fn a_kubelet_gets_what_it_relies_on() {
 
     let checkpoint = client.checkpoint_container(Default::default()).await;
     assert!(matches!(checkpoint, Err(Error::Unsupported { .. })), "{checkpoint:?}");
+}
+
+#[tokio::test]
+async fn pod_cidrs_outlive_a_restart() {
+    let (dir, fresh) =
+        (tempfile::tempdir().unwrap(), || Arc::new(FakeRuntime::new(Clock::system(), Vec::new())));
+    let (client, server) = serve(fresh(), dir.path()).await;
+    let cidr: ipnet::IpNet = "10.7.0.0/24".parse().unwrap();
+    CriRuntime::over(client).await.unwrap().set_pod_cidrs(&[cidr]).await.unwrap();
+    drop(server);
+    std::fs::remove_file(dir.path().join("cri.sock")).unwrap();
+    let restarted = fresh();
+    let (client, _server) = serve(restarted.clone(), dir.path()).await;
+    let config = Some(v1::PodSandboxConfig { linux: None, ..host_network_pod() });
+    client.run_pod_sandbox(v1::RunPodSandboxRequest { config, ..Default::default() }).await.unwrap();
+    let ips = restarted.sandboxes(&SandboxFilter::default()).await.unwrap().remove(0).ips;
+    assert!(cidr.contains(&ips[0]), "{ips:?}");
 }
 
 fn host_network_pod() -> v1::PodSandboxConfig {

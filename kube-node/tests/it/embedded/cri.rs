@@ -55,6 +55,7 @@ async fn root_crictl_finds_a_container_of_our_kubelet_by_a_prefix() {
         mounts: vec![mount],
         ..Default::default()
     };
+    config.linux.security.run_as_user = Some(7);
     config.linux.security.namespaces.pid = NamespaceMode::Container;
     let id = node.run(&node.sandbox("web").await, config).await.0;
 
@@ -67,6 +68,7 @@ async fn root_crictl_finds_a_container_of_our_kubelet_by_a_prefix() {
         (status.id, status.image_id, status.mounts[0].container_path.as_str()),
         (id, image.id, "/logs")
     );
+    assert_eq!(status.user.unwrap().linux.unwrap().uid, 7);
     assert!(answer.info["info"].contains("sleep"), "{:?}", answer.info);
 
     let cmd = ["sh", "-c", "printf %100000s x"].map(str::to_owned).to_vec();

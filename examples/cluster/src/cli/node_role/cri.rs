@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use kube_node::Clock;
 use kube_node::adapter::cri::CriServer;
-use kube_node::seam::Runtime;
+use kube_node::runtime::embedded::EmbeddedRuntime;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 
@@ -20,14 +20,17 @@ use crate::cli::Failure;
 /// Its name in the data directory.
 pub(crate) const SOCKET: &str = "cri.sock";
 
+pub(crate) fn server(dir: &Path, runtime: &EmbeddedRuntime) -> CriServer {
+    CriServer::new(Arc::new(runtime.clone()), Clock::system()).with_image_dir(dir)
+}
+
 /// Listens in `dir`, which is this process's and closed to other users; the future serves until it is dropped.
-pub(super) async fn listen(dir: &Path, runtime: Arc<dyn Runtime>) -> Result<BoxFuture<'static, ()>, Failure> {
+pub(crate) async fn listen(dir: &Path, server: CriServer) -> Result<BoxFuture<'static, ()>, Failure> {
     let socket = bind(dir).map_err(|error| format!("listen on {}: {error}", dir.join(SOCKET).display()))?;
     let loopback =
         [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()].map(|ip| SocketAddr::new(ip, 0));
     let streams = TcpListener::bind(&loopback[..]).await;
     let streams = streams.map_err(|error| format!("listen on loopback for CRI streams: {error}"))?;
-    let server = CriServer::new(runtime, Clock::system()).with_image_dir(dir);
     Ok(Box::pin(async move {
         if let Err(error) = server.serve(socket, streams, CancellationToken::new()).await {
             tracing::error!(%error, "CRI server failed");

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use futures::future::{BoxFuture, FutureExt, join3};
+use futures::future::{BoxFuture, FutureExt, join};
 use kube_node::image::{CredentialProviders, ImportFolder, RegistryAccess};
 use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{NetworkPlugin, Runtime};
 use serde::{Deserialize, Serialize};
 
-use super::open_embedded_with;
+use super::{cri, open_embedded_with};
 use crate::cli::reach::proxy::proxies;
 use crate::cli::{Failure, machine};
 
@@ -63,13 +63,22 @@ impl ImageFlags {
         dir: &Path,
         network: Arc<dyn NetworkPlugin>,
     ) -> Result<(EmbeddedRuntime, BoxFuture<'static, ()>), Failure> {
+        let (runtime, images) = self.open_without_cri(dir, network).await?;
+        let cri = cri::listen(dir, cri::server(dir, &runtime)).await?;
+        Ok((runtime, join(images, cri).map(drop).boxed()))
+    }
+
+    pub(crate) async fn open_without_cri(
+        &self,
+        dir: &Path,
+        network: Arc<dyn NetworkPlugin>,
+    ) -> Result<(EmbeddedRuntime, BoxFuture<'static, ()>), Failure> {
         let access = self.access(dir)?;
         let folder = ImportFolder::claim(dir)?;
         let runtime = open_embedded_with(dir, network).await?;
         runtime.image_store().set_registry_access(access);
         let serving = server::listen(dir, runtime.images(), Some(runtime.image_store().clone()))?;
-        let cri = super::cri::listen(dir, Arc::new(runtime.clone())).await?;
-        let work = join3(folder.watch(runtime.image_store()), serving, cri).map(drop).boxed();
+        let work = join(folder.watch(runtime.image_store()), serving).map(drop).boxed();
         Ok((runtime, work))
     }
 

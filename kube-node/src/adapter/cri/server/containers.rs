@@ -158,7 +158,10 @@ impl Service {
     ) -> Result<v1::ContainerStatus> {
         let mounts = self.runtime.inspect_container(&container.id).await?.map(|config| config.mounts);
         let resources = self.runtime.container_resources(&container.id).await?;
-        Ok(report::container_status(container, images, &mounts.unwrap_or_default(), resources.as_ref()))
+        let user = self.runtime.container_user(&container.id).await?.map(report::user);
+        let status =
+            report::container_status(container, images, &mounts.unwrap_or_default(), resources.as_ref());
+        Ok(v1::ContainerStatus { user, ..status })
     }
 
     pub(super) async fn select_containers(

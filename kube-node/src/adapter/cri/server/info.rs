@@ -1,6 +1,9 @@
 //! The runtime's version, status and configuration.
 
+use std::io::ErrorKind;
+
 use cri_client::v1;
+use kube_node_host::private::replace;
 
 use super::Service;
 use crate::seam::{CgroupDriver, RuntimeInfo};
@@ -66,11 +69,27 @@ impl Service {
             request.runtime_config.and_then(|config| config.network_config).unwrap_or_default().pod_cidr;
         // CRI says to ignore an empty one.
         if !given.is_empty() {
-            let cidrs = given.split(',').map(|cidr| cidr.trim().parse()).collect::<Result<Vec<_>, _>>();
-            let cidrs = cidrs.map_err(|error| Error::Invalid(format!("pod CIDR {given:?}: {error}")))?;
-            self.runtime.set_pod_cidrs(&cidrs).await?;
+            let _lock = self.locks.lock("").await;
+            self.set_pod_cidrs(&given).await?;
+            if let Some(file) = &self.pod_cidr_file {
+                replace(file, given.as_bytes()).map_err(Error::io(format!("write {}", file.display())))?;
+            }
         }
         Ok(v1::UpdateRuntimeConfigResponse {})
+    }
+
+    pub(super) async fn restore_pod_cidrs(&self) -> Result<()> {
+        let Some(file) = &self.pod_cidr_file else { return Ok(()) };
+        match tokio::fs::read_to_string(file).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            kept => self.set_pod_cidrs(&kept.map_err(Error::io(format!("read {}", file.display())))?).await,
+        }
+    }
+
+    async fn set_pod_cidrs(&self, list: &str) -> Result<()> {
+        let cidrs = list.split(',').map(|cidr| cidr.trim().parse()).collect::<Result<Vec<_>, _>>();
+        let cidrs = cidrs.map_err(|error| Error::Invalid(format!("pod CIDR {list:?}: {error}")))?;
+        self.runtime.set_pod_cidrs(&cidrs).await
     }
 }
 

@@ -57,6 +57,7 @@ pub struct CriServer {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
     image_dir: PathBuf,
+    pod_cidr_file: Option<PathBuf>,
 }
 
 impl std::fmt::Debug for CriServer {
@@ -70,6 +71,7 @@ struct Service {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
     image_dir: PathBuf,
+    pod_cidr_file: Option<PathBuf>,
     streaming: Arc<StreamingServer>,
     locks: locks::Locks,
 }
@@ -77,13 +79,20 @@ struct Service {
 impl CriServer {
     /// A server for `runtime`.
     pub fn new(runtime: Arc<dyn Runtime>, clock: Clock) -> Self {
-        Self { runtime, clock, image_dir: PathBuf::from("/") }
+        Self { runtime, clock, image_dir: PathBuf::from("/"), pod_cidr_file: None }
     }
 
     /// Names a directory on the file system of images and writable layers, which a kubelet watches for disk pressure. Default: `/`.
     #[must_use]
     pub fn with_image_dir(self, image_dir: impl Into<PathBuf>) -> Self {
         Self { image_dir: image_dir.into(), ..self }
+    }
+
+    /// Keeps the pod CIDRs of `UpdateRuntimeConfig` in this file, and gives them to the runtime again at the next start. A stock kubelet
+    /// sends them once, so a runtime that forgets them would stay without a network after its restart. Default: they are not kept.
+    #[must_use]
+    pub fn with_pod_cidr_file(self, file: impl Into<PathBuf>) -> Self {
+        Self { pod_cidr_file: Some(file.into()), ..self }
     }
 
     /// Serves gRPC on `socket`, and exec, attach and port-forward on `streams`, until `shutdown`. `streams` speaks plain HTTP and belongs
@@ -98,12 +107,21 @@ impl CriServer {
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
-            let Self { runtime, clock, image_dir } = self;
+            let Self { runtime, clock, image_dir, pod_cidr_file } = self;
             let address = streams.local_addr().map_err(Error::io("get the streaming server's address"))?;
             let streaming = Arc::new(StreamingServer::new(runtime.clone(), address));
             let sessions = streaming.clone().serve(streams);
-            let service =
-                Arc::new(Service { runtime, clock, image_dir, streaming, locks: Default::default() });
+            let service = Arc::new(Service {
+                runtime,
+                clock,
+                image_dir,
+                pod_cidr_file,
+                streaming,
+                locks: Default::default(),
+            });
+            if let Err(error) = service.restore_pod_cidrs().await {
+                tracing::warn!(%error, "failed to restore the pod CIDRs");
+            }
             let calls = crate::rpc::serve(socket, move |request| service.clone().answer(request));
             shutdown.run_until_cancelled(futures::future::join(calls, sessions)).await;
             Ok(())

@@ -9,8 +9,8 @@ use serde::Serialize;
 use super::parse::STOP_SIGNAL;
 use crate::adapter::cri::{container, linux};
 use crate::seam::{
-    ContainerStatus, ImageStatus, Mount, NamespaceMode, Namespaces, Resources, SandboxConfig, SandboxState,
-    SandboxStatus,
+    ContainerStatus, ContainerUser, ImageStatus, Mount, NamespaceMode, Namespaces, Resources, SandboxConfig,
+    SandboxState, SandboxStatus,
 };
 
 pub(super) fn nanos(at: Timestamp) -> i64 {
@@ -149,4 +149,10 @@ pub(super) fn container_status(
         annotations,
         ..details
     }
+}
+
+pub(super) fn user(from: ContainerUser) -> v1::ContainerUser {
+    let supplemental_groups = from.supplemental_groups.into_iter().map(i64::from).collect();
+    let linux = v1::LinuxContainerUser { uid: from.uid.into(), gid: from.gid.into(), supplemental_groups };
+    v1::ContainerUser { linux: Some(linux) }
 }

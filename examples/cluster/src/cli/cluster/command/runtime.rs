@@ -37,10 +37,13 @@ impl RuntimeCommand {
         let _ours = StateDir::open(dir)?;
         let images = ImageFlags { private_registry: self.private_registry.clone(), ..ImageFlags::default() };
         let (runtime, work) =
-            images.open_embedded(dir, Arc::new(pod_network(dir, &self.cluster_cidr)?)).await?;
-        if !self.pod_cidr.is_empty() {
-            runtime.set_pod_cidrs(&self.pod_cidr).await?;
+            images.open_without_cri(dir, Arc::new(pod_network(dir, &self.cluster_cidr)?)).await?;
+        let mut server = cri::server(dir, &runtime);
+        match self.pod_cidr.as_slice() {
+            [] => server = server.with_pod_cidr_file(dir.join("pod-cidrs")),
+            cidrs => runtime.set_pod_cidrs(cidrs).await?,
         }
+        let work = futures::future::join(work, cri::listen(dir, server).await?);
         let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
         progress.ready(
             "containers",
