@@ -76,7 +76,7 @@ impl<'a> Pods<'a> {
         let client = || self.side.client.clone();
         apply::<ConfigMap>(Api::default_namespaced(client()), "settings", json!({"data": {"a": "1"}}))
             .await?;
-        if volumes == Volumes::Token || !self.side.is_stock {
+        if volumes == Volumes::Token || !self.side.premade {
             return Ok(());
         }
         let class = json!({"provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer"});
@@ -97,7 +97,7 @@ impl<'a> Pods<'a> {
     async fn create(&self, name: &str, volumes: Volumes) -> Result<(), Failure> {
         if volumes != Volumes::Token {
             let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}},
-                "storageClassName": self.side.is_stock.then_some(PREMADE)});
+                "storageClassName": self.side.premade.then_some(PREMADE)});
             let claim = serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec}))?;
             self.claims.create(&Default::default(), &claim).await?;
         }

@@ -28,7 +28,8 @@ pub(super) enum Kind<'a> {
 }
 
 pub(super) struct Side {
-    pub(super) is_stock: bool,
+    /// Whether claims bind to PVs that are made beforehand.
+    pub(super) premade: bool,
     pub(super) client: Client,
     /// The kubelet's root directory.
     pub(super) root: PathBuf,
@@ -58,7 +59,15 @@ impl Side {
         let nodes = Api::<Node>::all(client.clone());
         until(&dir.join("kubelet.log"), async || nodes.get(NODE).await.ok().filter(takes_pods)).await?;
         let (root, cgroups) = (dir.join("kubelet"), machine.cgroups()?);
-        let side = Self { is_stock, client, root, cgroups, empty: Holdings::default(), control_plane, node };
+        let side = Self {
+            premade: is_stock,
+            client,
+            root,
+            cgroups,
+            empty: Holdings::default(),
+            control_plane,
+            node,
+        };
         Ok(Self { empty: Holdings::of(&side).await?, ..side })
     }
 
