@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 
 use super::{
-    ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, DuplexStream, ExecOutput,
-    ExecRequest, ExecSession, ImageService, Isolation, NodeStats, Resources, RuntimeEvent, SandboxConfig,
-    SandboxFilter, SandboxId, SandboxStatus,
+    ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, ContainerUser,
+    DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation, NodeStats, Resources,
+    RuntimeEvent, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 use crate::{Error, Probe, Result, defaults};
 
@@ -77,6 +77,26 @@ pub trait Runtime: Send + Sync {
     /// The resources that a container has: those it was made with, as far as it was not given others. `None`, the default, is for runtimes that do not
     /// say.
     async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
+        let _ = id;
+        Ok(None)
+    }
+
+    /// The configuration that a sandbox was made with, for `PodSandboxStatus` of a CRI server. `None`, the default, is for runtimes that do
+    /// not keep it.
+    async fn inspect_sandbox(&self, id: &SandboxId) -> Result<Option<SandboxConfig>> {
+        let _ = id;
+        Ok(None)
+    }
+
+    /// The configuration that a container was made with, for `ContainerStatus` of a CRI server: a stock kubelet finds the termination
+    /// message by its mounts. `None`, the default, is for runtimes that do not keep it.
+    async fn inspect_container(&self, id: &ContainerId) -> Result<Option<ContainerConfig>> {
+        let _ = id;
+        Ok(None)
+    }
+
+    /// The user and groups of a container's first process. `None`, the default, is for runtimes that do not say.
+    async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
         let _ = id;
         Ok(None)
     }

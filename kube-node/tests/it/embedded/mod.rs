@@ -6,6 +6,7 @@
 mod cni;
 mod confinement;
 mod container;
+mod cri;
 mod devices;
 mod dual_stack;
 mod exec;

@@ -13,7 +13,7 @@ use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{NetworkPlugin, Runtime};
 use serde::{Deserialize, Serialize};
 
-use super::open_embedded_with;
+use super::{cri, open_embedded_with};
 use crate::cli::reach::proxy::proxies;
 use crate::cli::{Failure, machine};
 
@@ -53,12 +53,22 @@ impl ImageFlags {
         }
     }
 
-    /// The embedded runtime over `dir` with its registries, and the work that imports `images/` and serves `cluster image`. That never ends, and
+    /// The embedded runtime over `dir` with its registries, and the work that imports `images/` and serves `cluster image` and CRI. That never ends, and
     /// has to run before pods get images that are missing.
     ///
     /// # Errors
     /// If a file that the flags name is missing or invalid; as [`open_embedded_with`].
     pub async fn open_embedded(
+        &self,
+        dir: &Path,
+        network: Arc<dyn NetworkPlugin>,
+    ) -> Result<(EmbeddedRuntime, BoxFuture<'static, ()>), Failure> {
+        let (runtime, images) = self.open_without_cri(dir, network).await?;
+        let cri = cri::listen(dir, cri::server(dir, &runtime)).await?;
+        Ok((runtime, join(images, cri).map(drop).boxed()))
+    }
+
+    pub(crate) async fn open_without_cri(
         &self,
         dir: &Path,
         network: Arc<dyn NetworkPlugin>,
