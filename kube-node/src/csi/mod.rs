@@ -25,6 +25,7 @@
 mod capability;
 mod client;
 mod controller;
+mod exclusive;
 mod messages;
 mod node;
 mod server;

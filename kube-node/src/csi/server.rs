@@ -8,8 +8,9 @@ use hyper::body::Incoming;
 use tonic::{Status, body::Body};
 
 use super::controller::Controller;
+use super::exclusive::Exclusive;
 use super::messages::{self as m, Empty};
-use super::node::{expand, node_info, publish, stage, stats, unpublish, unstage};
+use super::node::{expand, node_info, stage, stats, unstage};
 use crate::plugins;
 use crate::rpc::{self, unary};
 use crate::seam::{StoragePlugin, VolumeProvisioner};
@@ -22,6 +23,7 @@ pub(super) type Answer<T> = Result<T, Status>;
 pub struct CsiServer {
     plugin: Arc<dyn StoragePlugin>,
     controller: Option<Controller>,
+    exclusive: Exclusive,
 }
 
 impl std::fmt::Debug for CsiServer {
@@ -33,7 +35,7 @@ impl std::fmt::Debug for CsiServer {
 impl CsiServer {
     /// A driver with the `Identity` and `Node` services. The plugin's [`node_info`](StoragePlugin::node_info) must name an ID.
     pub fn new(plugin: Arc<dyn StoragePlugin>) -> Self {
-        Self { plugin, controller: None }
+        Self { plugin, controller: None, exclusive: Exclusive::default() }
     }
 
     /// Adds the `Controller` service, for external-provisioner. Volumes get the topology of this node.
@@ -71,8 +73,12 @@ impl CsiServer {
             "/csi.v1.Node/NodeGetInfo" => unary(request, |_: Empty| node_info(plugin)).await,
             "/csi.v1.Node/NodeStageVolume" => unary(request, |asked| stage(plugin, asked)).await,
             "/csi.v1.Node/NodeUnstageVolume" => unary(request, |asked| unstage(plugin, asked)).await,
-            "/csi.v1.Node/NodePublishVolume" => unary(request, |asked| publish(plugin, asked)).await,
-            "/csi.v1.Node/NodeUnpublishVolume" => unary(request, |asked| unpublish(plugin, asked)).await,
+            "/csi.v1.Node/NodePublishVolume" => {
+                unary(request, |asked| this.exclusive.publish(plugin, asked)).await
+            }
+            "/csi.v1.Node/NodeUnpublishVolume" => {
+                unary(request, |asked| this.exclusive.unpublish(plugin, asked)).await
+            }
             "/csi.v1.Node/NodeGetVolumeStats" => unary(request, |asked| stats(plugin, asked)).await,
             "/csi.v1.Node/NodeExpandVolume" => unary(request, |asked| expand(plugin, asked)).await,
             _ => match &self.controller {

@@ -8,7 +8,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::messages::MountVolume;
 use super::{CsiPlugin, CsiServer, capability};
 use crate::Error;
-use crate::seam::{AccessMode, PublishVolume, StoragePlugin, VolumeOptions, VolumeRef};
+use crate::seam::{AccessMode, PublishVolume, StageVolume, StoragePlugin, VolumeOptions, VolumeRef};
 
 async fn served(dir: &std::path::Path) -> (CsiPlugin, AbortOnDropHandle<()>) {
     let server = CsiServer::new(Arc::new(FakeStorage::new("fake.example", dir.join("volumes"))));
@@ -42,6 +42,26 @@ async fn errors_say_whether_they_are_final() {
     server.await.unwrap_err();
     let gone = plugin.publish(&request).await;
     assert!(matches!(gone, Err(Error::Unavailable { .. })), "{gone:?}");
+}
+
+#[tokio::test]
+async fn a_read_write_once_pod_volume_is_published_at_one_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let (plugin, _server) = served(dir.path()).await;
+    let volume = VolumeRef { id: "v".into(), ..VolumeRef::default() };
+    let staging_path = dir.path().join("staged");
+    std::fs::create_dir(&staging_path).unwrap();
+    let stage =
+        StageVolume { volume: volume.clone(), staging_path: staging_path.clone(), ..StageVolume::default() };
+    plugin.stage(&stage).await.unwrap();
+    let mut first =
+        PublishVolume { volume, staging_path, target_path: dir.path().join("a"), ..PublishVolume::default() };
+    first.options.access_mode = AccessMode::ReadWriteOncePod;
+    let second = PublishVolume { target_path: dir.path().join("b"), ..first.clone() };
+    plugin.publish(&first).await.unwrap();
+    assert!(matches!(plugin.publish(&second).await, Err(Error::Conflict(_))));
+    plugin.unpublish(&first.volume, &first.target_path).await.unwrap();
+    plugin.publish(&second).await.unwrap();
 }
 
 #[test]

@@ -18,14 +18,22 @@ const PREFIX: &str = "csi.storage.k8s.io";
 
 impl VolumeManager {
     /// Waits until the volume is attached to this node and will stay so; what its attacher has to tell the driver.
-    pub(super) async fn attachment(&self, note: &Note) -> Result<BTreeMap<String, String>> {
+    pub(super) async fn attachment(&self, wanted: &Wanted<'_>) -> Result<BTreeMap<String, String>> {
+        let note = &wanted.note;
         self.attached.wait(&note.unique_name()).await?;
         let Note { driver_name, volume_handle, .. } = note;
         let name = format!(
             "csi-{}",
             notes::digest(&format!("{volume_handle}{driver_name}{}", self.config.node_name))
         );
-        let attachment = Api::<VolumeAttachment>::all(self.client.clone()).get(&name).await?;
+        let attachment = Api::<VolumeAttachment>::all(self.client.clone()).get(&name).await;
+        let attachment = match attachment {
+            // The program that has a built-in plugin may attach its volumes in its own way.
+            Err(kube::Error::Api(status)) if status.code == 404 && wanted.driver.socket.is_none() => {
+                return Ok(BTreeMap::new());
+            }
+            found => found?,
+        };
         match attachment
             .status
             .filter(|status| status.attached && attachment.metadata.deletion_timestamp.is_none())

@@ -43,7 +43,7 @@ fn printed(program: &str, output: &Output) -> Result<String> {
     if output.status.success() {
         Ok(out)
     } else {
-        Err(Error::Failed(format!("{program} failed: {}: {err}", output.status)))
+        Err(Error::Failed(format!("{program} failed: {}: {}", output.status, err.replace('\n', "; "))))
     }
 }
 

@@ -104,7 +104,7 @@ impl VolumeManager {
         self.drivers.reserve(&wanted.note, &request.target_path, is_exclusive).await?;
         if wanted.bound.is_some() {
             if wanted.policy.attaches() {
-                let context = self.attachment(&wanted.note).await;
+                let context = self.attachment(wanted).await;
                 request.options.publish_context = context.map_err(wanted.failed("WaitForAttach"))?;
             }
             request.staging_path = notes::staging_path(&self.config.root_dir, &wanted.note);

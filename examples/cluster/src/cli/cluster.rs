@@ -30,7 +30,7 @@ mod server;
 mod service;
 mod settings;
 mod statics;
-mod storage;
+pub(crate) mod storage;
 mod store;
 mod summary;
 

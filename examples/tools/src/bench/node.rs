@@ -37,9 +37,6 @@ pub(crate) struct Options {
     /// How often the pods come and go with volumes before our node is checked for leaks.
     #[arg(long, default_value_t = 20)]
     rounds: u32,
-    /// Bind our claims to PVs that are made beforehand too, as the peer's, instead of using the default class.
-    #[arg(long)]
-    premade_volumes: bool,
 }
 
 /// Starts this program again in namespaces of its own, where it prints the figures.
@@ -48,8 +45,7 @@ pub(crate) struct Options {
 /// Without root, if a pod does not run, and if our node leaks.
 pub(crate) async fn run(peer: Option<&Path>, options: Options) -> Result<Vec<Figure>, Failure> {
     let Some(machine) = machine::enter().await? else { return Ok(Vec::new()) };
-    let mut ours = Side::start(Kind::Ours, &machine).await?;
-    ours.premade = options.premade_volumes;
+    let ours = Side::start(Kind::Ours, &machine).await?;
     let mut figures = measure(&ours, options).await?;
     let leaked = leaks(&ours, options).await?;
     ours.stop().await?;

@@ -76,7 +76,7 @@ async fn what_is_missing_is_named_with_its_volume() {
         (json!({"configMap": {"name": "none"}}), "configmap \"none\" not found"),
         (json!({"secret": {"secretName": "none"}}), "secret \"none\" not found"),
         (json!({"configMap": key}), "configmap \"settings\" references non-existent configmap key: x"),
-        (json!({"nfs": {"server": "x", "path": "/"}}), "this kind of volume is not supported"),
+        (json!({"fc": {"wwids": ["x"]}}), "this kind of volume is not supported"),
         (json!({"persistentVolumeClaim": {"claimName": "none"}}), "NotFound"),
     ] {
         let mut volume = volume;

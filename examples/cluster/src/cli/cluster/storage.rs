@@ -32,7 +32,8 @@ pub(super) fn local(flags: &Flags) -> LocalVolumes {
     LocalVolumes::new(folders(flags))
 }
 
-pub(super) fn worker_labels() -> [(String, String); 2] {
+/// The labels of a node whose kubelet provisions local volumes.
+pub(crate) fn worker_labels() -> [(String, String); 2] {
     [volumes::FOLDERS, (WORKER, "true")].map(|(key, value)| (key.to_owned(), value.to_owned()))
 }
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use examples::{client, volumes};
+use examples::client;
 use k8s_openapi::api::core::v1::{Node, ServiceAccount};
 use kube::{Api, Client};
 use rustix::process::{Pid, Signal, kill_process};
@@ -105,19 +105,25 @@ async fn control_plane(dir: &Path) -> Result<(Child, Client), Failure> {
 
 /// Both kubelets read the same file: the defaults, but for what this machine needs.
 fn kubelet(program: &Path, dir: &Path, machine: &Machine, socket: Option<&Path>) -> Result<Child, Failure> {
+    // The simulated node of the control plane has the same address.
+    let pki = dir.join("cluster/pki");
     let config = json!({
+        "tlsCertFile": pki.join("kubelet.crt"), "tlsPrivateKeyFile": pki.join("kubelet.key"),
+        "authentication": {"x509": {"clientCAFile": pki.join("ca.crt")}},
         "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
         "cgroupRoot": machine.cgroup, "cgroupDriver": "cgroupfs", "failCgroupV1": false, "failSwapOn": false,
-        "maxPods": 250, "enableServer": false, "resolvConf": "/dev/null", "podLogsDir": dir.join("logs"),
+        "maxPods": 250, "resolvConf": "/dev/null", "podLogsDir": dir.join("logs"),
         "evictionHard": {"memory.available": "100Mi"}, "imageGCHighThresholdPercent": 100,
     });
     fs::write(dir.join("kubelet.json"), config.to_string())?;
-    let (mut command, labels) =
-        (Command::new(program), format!("{}={}", volumes::FOLDERS.0, volumes::FOLDERS.1));
-    command.args(["--hostname-override", NODE, "--node-ip", IP, "--node-labels", &labels]);
+    let mut command = Command::new(program);
+    command.args(["--hostname-override", NODE, "--node-ip", IP]);
     command.arg("--config").arg(dir.join("kubelet.json")).arg("--root-dir").arg(dir.join("kubelet"));
     command.arg("--kubeconfig").arg(dir.join("cluster/admin.kubeconfig"));
-    command.args(socket.map(|socket| format!("--container-runtime-endpoint=unix://{}", socket.display())));
+    command.arg(match socket {
+        Some(socket) => format!("--container-runtime-endpoint=unix://{}", socket.display()),
+        None => format!("--local-volumes={}", dir.join("volumes").display()),
+    });
     spawn(&mut command, &dir.join("kubelet.log"))
 }
 

@@ -3,11 +3,15 @@
 #[cfg(test)]
 mod tests;
 
+use ipnet::IpNet;
+
 use super::{Aim, Finding, program};
 use crate::network::family::Family;
 
 /// Marks our rules.
 const COMMENT: &str = "-m comment --comment kube-pods";
+/// Matches connections that a Service has sent to a pod of the range that follows, perhaps on another node.
+const TO_PODS: &str = "FORWARD -m conntrack --ctstate DNAT --ctreplsrc";
 /// Each chain, with the directions in which it sees the interfaces of pods.
 const CHAINS: [(&str, &[&str]); 3] = [("INPUT", &["-i"]), ("FORWARD", &["-i", "-o"]), ("OUTPUT", &["-o"])];
 
@@ -28,7 +32,7 @@ pub(super) fn variants(family: Family, has_nft: bool) -> impl Iterator<Item = &'
     used.filter(|(is_used, _)| *is_used).map(move |(_, name)| program::find(name).map_or(plain, |_| name))
 }
 
-pub(super) async fn visit(variant: &str, prefix: &str, aim: Aim) -> Option<Finding> {
+pub(super) async fn visit(variant: &str, prefix: &str, pods: &[IpNet], aim: Aim) -> Option<Finding> {
     let plain = variant.split('-').next().unwrap_or(variant);
     let blocked = |firewall: &str, cause, rules: &[String]| {
         let commands: Vec<_> = rules.iter().map(|rule| format!("{plain} -I {rule} -j ACCEPT")).collect();
@@ -45,7 +49,7 @@ pub(super) async fn visit(variant: &str, prefix: &str, aim: Aim) -> Option<Findi
         if plain == "iptables" { table.owner() } else { plain },
         rules(prefix, |chain| table.can_drop(chain)),
     );
-    let changes = table.changes(prefix, aim);
+    let changes = table.changes(prefix, pods, aim);
     if aim != Aim::Inspect && !changes.is_empty() {
         let input = format!("*filter\n{}\nCOMMIT\n", changes.join("\n"));
         if let Err(cause) = program::run(&format!("{variant}-restore"), &["-w", "--noflush"], &input).await {
@@ -106,13 +110,19 @@ impl<'a> Table<'a> {
     }
 
     /// Lines for `iptables-restore` that put our rules in their place, or take them out.
-    fn changes(&self, prefix: &str, aim: Aim) -> Vec<String> {
+    fn changes(&self, prefix: &str, pods: &[IpNet], aim: Aim) -> Vec<String> {
         let mut changes = Vec::new();
         for (chain, _) in CHAINS {
-            let is_ours = |rule: &&str| rule.contains(COMMENT) && rule.contains(&format!(" {prefix}+ "));
+            let is_ours = |rule: &&str| {
+                rule.contains(COMMENT)
+                    && (rule.contains(&format!(" {prefix}+ ")) || rule.starts_with(TO_PODS))
+            };
             let present = self.rules(chain);
             let (ours, mut wanted): (Vec<&str>, Vec<&str>) = present.iter().copied().partition(is_ours);
-            let needed = rules(prefix, |name| name == chain && aim != Aim::Close && self.can_drop(chain));
+            let mut needed = rules(prefix, |name| name == chain && aim != Aim::Close && self.can_drop(chain));
+            if chain == "FORWARD" && !needed.is_empty() {
+                needed.extend(pods.iter().map(|cidr| format!("{TO_PODS} {}", cidr.trunc())));
+            }
             let needed: Vec<_> = needed.iter().map(|rule| format!("{rule} {COMMENT} -j ACCEPT")).collect();
             let place = wanted.iter().position(|rule| ends_chain(rule)).unwrap_or(wanted.len());
             wanted.splice(place..place, needed.iter().map(String::as_str));

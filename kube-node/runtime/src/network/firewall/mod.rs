@@ -1,7 +1,7 @@
 //! Lets pods through the firewall that the machine already has.
 //!
 //! A packet has to pass every base chain of its hook, so accepting it in a table of our own would not overrule another table's drop: the rules go
-//! into the firewall itself. They name the interfaces of the pod network and nothing else. No port of the machine is opened to the outside, and
+//! into the firewall itself. They name the interfaces and addresses of the pod network and nothing else. No port of the machine is opened to the outside, and
 //! NetworkPolicies stay in force.
 //!
 //! | firewall | what is done |
@@ -19,6 +19,7 @@ mod tables;
 
 use std::fmt;
 
+use ipnet::IpNet;
 use kube_node_seam::Result;
 use tokio::sync::Mutex;
 
@@ -74,6 +75,7 @@ enum Aim {
 pub struct Firewall {
     prefix: String,
     ipv6: bool,
+    pods: Vec<IpNet>,
     /// The last answer of `open` and the generation of nftables that it is good for.
     opened: Mutex<Option<(u32, Vec<Finding>)>>,
 }
@@ -81,13 +83,19 @@ pub struct Firewall {
 impl Firewall {
     /// For the interfaces whose names begin with `prefix`: `kube` for the built-in network.
     pub fn new(prefix: impl Into<String>) -> Self {
-        Self { prefix: prefix.into(), ipv6: false, opened: Mutex::default() }
+        Self { prefix: prefix.into(), ipv6: false, pods: Vec::new(), opened: Mutex::default() }
     }
 
     /// Opens and inspects IPv6's firewalls too. [`cleanup`](Self::cleanup) always covers them.
     #[must_use]
     pub fn with_ipv6(self) -> Self {
         Self { ipv6: true, ..self }
+    }
+
+    /// Also has iptables forward what a Service sends to a pod in these ranges, as a NodePort does whose pod is on another node.
+    #[must_use]
+    pub fn with_pod_cidrs(self, pods: Vec<IpNet>) -> Self {
+        Self { pods, ..self }
     }
 
     fn families(&self, aim: Aim) -> impl Iterator<Item = Family> {
@@ -140,11 +148,11 @@ impl Firewall {
 
     async fn visit(&self, aim: Aim) -> Result<Vec<Finding>> {
         let (tables, mut findings) = (Tables::read(&self.prefix)?, Vec::new());
-        let variants = self
-            .families(aim)
-            .flat_map(|family| iptables::variants(family, tables.iptables.contains(&family)));
-        for variant in variants.collect::<Vec<_>>() {
-            findings.extend(iptables::visit(variant, &self.prefix, aim).await);
+        for family in self.families(aim) {
+            let pods = family.ranges(&self.pods);
+            for variant in iptables::variants(family, tables.iptables.contains(&family)).collect::<Vec<_>>() {
+                findings.extend(iptables::visit(variant, &self.prefix, &pods, aim).await);
+            }
         }
         if let Some(has_interfaces) = tables.firewalld {
             findings.push(firewalld::visit(&self.prefix, has_interfaces, aim).await);

@@ -1,14 +1,13 @@
 //! `cluster runtime`: the embedded runtime without a kubelet.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use clap::Args;
 use ipnet::IpNet;
 use kube_node::seam::{Runtime, SandboxFilter};
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::node_role::{ImageFlags, cri, pod_network};
+use crate::cli::node_role::{CniFlags, ImageFlags, cri, pod_network};
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::StateDir;
 use crate::cli::{Failure, machine, systemd};
@@ -28,6 +27,8 @@ pub(super) struct RuntimeCommand {
     /// Mirrors, credentials and certificates of registries, in the format of k3s [default: registries.yaml in the data directory].
     #[arg(long, value_parser = machine::absolute, value_name = "FILE")]
     private_registry: Option<PathBuf>,
+    #[command(flatten)]
+    network: CniFlags,
 }
 
 impl RuntimeCommand {
@@ -36,8 +37,8 @@ impl RuntimeCommand {
         let (dir, mut progress) = (&self.data_dir, Progress::new());
         let _ours = StateDir::open(dir)?;
         let images = ImageFlags { private_registry: self.private_registry.clone(), ..ImageFlags::default() };
-        let (runtime, work) =
-            images.open_without_cri(dir, Arc::new(pod_network(dir, &self.cluster_cidr)?)).await?;
+        let network = self.network.choose(dir, pod_network(dir, &self.cluster_cidr)?).await?;
+        let (runtime, work) = images.open_without_cri(dir, network).await?;
         let mut server = cri::server(dir, &runtime);
         match self.pod_cidr.as_slice() {
             [] => server = server.with_pod_cidr_file(dir.join("pod-cidrs")),

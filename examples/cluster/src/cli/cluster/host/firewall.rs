@@ -15,6 +15,7 @@ pub(in crate::cli::cluster) fn of(flags: &Flags) -> Firewall {
     let is_built_in = flags.has_built_in_network() || flags.runtime() == Runtime::Fake;
     // The usual CNI plugins name them so.
     let firewall = if is_built_in { built_in() } else { Firewall::new("veth") };
+    let firewall = firewall.with_pod_cidrs(flags.cluster_cidrs());
     if flags.has_ipv6() { firewall.with_ipv6() } else { firewall }
 }
 

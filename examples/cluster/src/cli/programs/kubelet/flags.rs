@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::fields::Fields;
 use super::ignored;
+use crate::cli::cluster::storage;
 use crate::cli::node_role::{CniFlags, ImageFlags};
 use crate::cli::{Failure, machine, stock_flags};
 
@@ -49,6 +50,9 @@ pub(crate) struct Flags {
     /// Simulate containers instead of running them.
     #[arg(long)]
     pub(crate) fake_runtime: bool,
+    /// Directory for the volumes of `cluster`'s StorageClasses local-path and local-sized [default: this node gets none].
+    #[arg(long, value_parser = machine::absolute, conflicts_with = "fake_runtime", value_name = "DIR")]
+    pub(crate) local_volumes: Option<PathBuf>,
     /// The cluster's pod CIDRs; traffic between them is not masqueraded.
     #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
     pub(crate) cluster_cidr: Vec<IpNet>,
@@ -102,6 +106,7 @@ impl Flags {
         let labels =
             self.node_labels.iter().map(|label| label.split_once('=').unwrap_or((label.as_str(), "")));
         agent.labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        agent.labels.extend(self.local_volumes.iter().flat_map(|_| storage::worker_labels()));
         agent.taints.extend(self.taint());
         agent.root_dir.clone_from(&self.root_dir);
         if document["podLogsDir"].as_str().unwrap_or_default().is_empty() {

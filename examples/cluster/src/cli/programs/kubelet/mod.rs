@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use flags::Flags;
 use kube_node::adapter::logind::Logind;
-use kube_node::{Agent, Clock, Settings};
+use kube_node::{Agent, Clock, LocalVolumes, Settings, VolumeFolders};
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::state_dir::StateDir;
@@ -46,7 +46,10 @@ async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> 
     let runtime = runtime::open(flags, &settings).await?;
     let agent = Agent::new(client.clone(), runtime, Vec::new(), Clock::system(), settings.agent.clone())?;
     // It is asked only if pods have time to end.
-    let agent = agent.with_shutdown_source(Arc::new(Logind::default()));
+    let mut agent = agent.with_shutdown_source(Arc::new(Logind::default()));
+    if let Some(dir) = &flags.local_volumes {
+        agent = agent.with_local_volumes(LocalVolumes::new(VolumeFolders::new(dir.clone())));
+    }
     let server = identity::serve(flags, &settings, &agent, client, &shutdown).await?;
     tokio::join!(server, agent.run(shutdown));
     Ok(())

@@ -7,7 +7,10 @@ const OUT: &str = "-o kube+ -m comment --comment kube-pods -j ACCEPT";
 fn check(listing: &[&str], aim: Aim, expected: &[&str]) {
     let whole = |line: &&str| line.replace("<in>", IN).replace("<out>", OUT);
     let listing = listing.iter().map(whole).collect::<Vec<_>>().join("\n");
-    assert_eq!(Table::parse(&listing).changes("kube", aim), expected.iter().map(whole).collect::<Vec<_>>());
+    assert_eq!(
+        Table::parse(&listing).changes("kube", &[], aim),
+        expected.iter().map(whole).collect::<Vec<_>>()
+    );
 }
 
 #[test]
@@ -48,4 +51,18 @@ fn only_our_rules_are_removed() {
 fn rules_that_a_user_gave_to_ufw_count() {
     let table = Table::parse("-A ufw-user-input -i kube+ -j ACCEPT");
     assert!(table.accepts("INPUT -i kube+") && !table.accepts("FORWARD -i kube+"));
+}
+
+#[test]
+fn a_node_port_reaches_the_pods_of_other_nodes() {
+    let pods = ["10.244.0.0/16".parse().unwrap()];
+    let rule =
+        "-m conntrack --ctstate DNAT --ctreplsrc 10.244.0.0/16 -m comment --comment kube-pods -j ACCEPT";
+    assert_eq!(
+        Table::parse("-P FORWARD DROP").changes("kube", &pods, Aim::Open)[2],
+        format!("-I FORWARD 3 {rule}")
+    );
+    let listing = format!("-P FORWARD DROP\n-A FORWARD {IN}\n-A FORWARD {OUT}\n-A FORWARD {rule}");
+    assert!(Table::parse(&listing).changes("kube", &pods, Aim::Open).is_empty());
+    assert_eq!(Table::parse(&listing).changes("kube", &[], Aim::Close)[2], format!("-D FORWARD {rule}"));
 }

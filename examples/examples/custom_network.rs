@@ -4,7 +4,7 @@
 //! `port-forward` still reach it. To run pods on it, pass it to `EmbeddedConfig::new`.
 //!
 //! ```sh
-//! cargo run --example own_network   # as root, with iproute2
+//! cargo run --example custom_network   # as root, with iproute2
 //! ```
 
 #![expect(clippy::print_stdout, reason = "it reports to its user")]
