@@ -25,7 +25,7 @@ impl Node {
         self.claim(name, json!({"csi": {"driver": "fake.example", "volumeHandle": handle}}));
     }
 
-    fn staging(&self) -> Vec<PathBuf> {
+    pub(super) fn staging(&self) -> Vec<PathBuf> {
         let folder = self.root().join("plugins/kubernetes.io/csi/fake.example");
         std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
     }
