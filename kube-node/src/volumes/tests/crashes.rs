@@ -80,14 +80,19 @@ async fn the_next_kubelet_goes_on_or_cleans_up_and_the_data_stays() {
         node.csi_claim("one", "v1");
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
         std::fs::write(&file, "data").unwrap();
-        let fatal = Arc::new(Fatal { driver: driver.clone(), moments: moments.into(), killed: Notify::new() });
+        let fatal =
+            Arc::new(Fatal { driver: driver.clone(), moments: moments.into(), killed: Notify::new() });
         let first = node.volumes(vec![fatal.clone()]);
         tokio::select! {
             () = whole_life(&first) => panic!("not killed at moment {moments}"),
             () = fatal.killed.notified() => {}
         }
         let next = node.volumes(vec![driver.clone()]);
-        if is_deleted { remove(&next).await } else { whole_life(&next).await }
+        if is_deleted {
+            remove(&next).await
+        } else {
+            whole_life(&next).await
+        }
         let left = (driver.staged().len(), driver.published().len(), node.staging().len());
         assert_eq!(left, (0, 0, 0), "killed at moment {moments}");
         assert_eq!(std::fs::read_to_string(file).unwrap(), "data");

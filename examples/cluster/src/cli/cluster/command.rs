@@ -1,3 +1,4 @@
+mod console;
 mod csi_driver;
 mod envtest;
 mod image;
@@ -52,6 +53,8 @@ enum Machines {
     Doctor(Box<Flags>),
     /// Fill a KUBEBUILDER_ASSETS folder with etcd, kube-apiserver and the kubectl on PATH, for controller-runtime's envtest.
     Envtest(envtest::Envtest),
+    /// Print a link to a live web view of the cluster that the kubeconfig names, whichever Kubernetes it runs.
+    Console(console::ConsoleCommand),
     /// Serve directories and sized images on this machine as a CSI driver, for any kubelet.
     CsiDriver(csi_driver::CsiDriver),
 }
@@ -139,6 +142,7 @@ impl Command {
                 let interrupted = || Err("interrupted: see `systemctl status cluster` for its state".into());
                 shutdown.run_until_cancelled(command.run()).await.unwrap_or_else(interrupted)
             }
+            Some(Machines::Console(command)) => command.run(shutdown).await,
             Some(Machines::CsiDriver(driver)) => driver.run(shutdown).await,
             Some(Machines::Envtest(command)) => command.run(),
             Some(Machines::Doctor(flags)) => super::doctor::run(*flags).await,

@@ -1,0 +1,46 @@
+//! Discovery: the kinds that can be listed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use http::Request;
+use kube::Client;
+use serde_json::{Value, json};
+
+use crate::error::{Result, invalid};
+use crate::target::{fetch, items, text};
+
+/// How long one API group may take: an aggregated API server that hangs hides only its own kinds.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+pub(super) async fn discover(client: &Client, title: &str) -> Result<Value> {
+    let groups = get(client, "/apis".to_owned()).await?;
+    let versions = items(&groups["groups"]).iter().flat_map(|group| items(&group["versions"]));
+    let paths: Vec<_> = versions.map(|version| format!("/apis/{}", text(&version["groupVersion"]))).collect();
+    let lists = stream::iter(["/api/v1".to_owned()].into_iter().chain(paths))
+        .map(|path| tokio::time::timeout(PATIENCE, get(client, path)))
+        .buffered(16);
+    // Discovery lists a group's preferred version first.
+    let mut kinds = BTreeMap::new();
+    for list in lists.collect::<Vec<_>>().await.iter().flatten().flatten() {
+        for kind in listable(list) {
+            kinds.entry((kind["group"].to_string(), kind["resource"].to_string())).or_insert(kind);
+        }
+    }
+    Ok(json!({"title": title, "kinds": Vec::from_iter(kinds.into_values())}))
+}
+
+async fn get(client: &Client, path: String) -> Result<Value> {
+    fetch(client, Request::get(path).body(Vec::new()).map_err(invalid)?).await
+}
+
+fn listable(list: &Value) -> impl Iterator<Item = Value> {
+    let (both, all) = (text(&list["groupVersion"]), items(&list["resources"]));
+    let (group, version) = both.split_once('/').unwrap_or(("", both));
+    all.iter().filter(|it| items(&it["verbs"]).iter().any(|verb| verb == "list")).map(move |it| {
+        let scale = format!("{}/scale", text(&it["name"]));
+        json!({"group": group, "version": version, "resource": it["name"], "kind": it["kind"], "namespaced": it["namespaced"],
+            "scalable": all.iter().any(|other| other["name"] == scale)})
+    })
+}

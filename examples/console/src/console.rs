@@ -1,0 +1,111 @@
+//! The service: routes, checks and headers.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http::{HeaderValue, Method, Request, Response, header};
+use http_body_util::{BodyExt, Full, Limited, combinators::UnsyncBoxBody};
+use kube::Client;
+use serde_json::json;
+
+use crate::error::{Error, Result, invalid};
+use crate::{Access, assets, calls};
+
+/// The body of the console's responses.
+pub type Body = UnsyncBoxBody<Bytes, Infallible>;
+
+/// The most bytes of a call.
+const LIMIT: usize = 16 << 10;
+const HEADERS: [(header::HeaderName, &str); 4] = [
+    (
+        header::CONTENT_SECURITY_POLICY,
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
+    ),
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    (header::REFERRER_POLICY, "same-origin"),
+    (header::CACHE_CONTROL, "no-store"),
+];
+
+/// The console of the cluster that a client speaks to. Its page uses relative URLs, so it can be mounted under a prefix that is stripped.
+#[derive(Clone)]
+pub struct Console {
+    client: Client,
+    access: Arc<Access>,
+    title: Arc<str>,
+}
+
+impl std::fmt::Debug for Console {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Console").field("access", &self.access).finish_non_exhaustive()
+    }
+}
+
+impl Console {
+    /// A console that acts as `client`. That is cheap: a platform may make one for each request, with that user's client.
+    pub fn new(client: Client, access: Access) -> Self {
+        Self { client, access: Arc::new(access), title: "".into() }
+    }
+
+    /// Names the cluster in the page's header and in confirmations.
+    #[must_use]
+    pub fn titled(self, title: &str) -> Self {
+        Self { title: title.into(), ..self }
+    }
+
+    async fn answer<B>(self, request: Request<B>) -> Result<(&'static str, Body)>
+    where
+        B: http_body::Body<Error: Into<tower::BoxError>>,
+    {
+        let (head, body) = request.into_parts();
+        let host = self.access.check_host(&head.uri, &head.headers)?;
+        match (head.method, head.uri.path().strip_prefix("/api/")) {
+            (Method::POST, Some(name)) => {
+                self.access.check_call(&host, &head.headers)?;
+                let input = Limited::new(body, LIMIT).collect().await.map_err(invalid)?.to_bytes();
+                calls::call(self.client, &self.title, name, &input).await
+            }
+            (Method::GET | Method::HEAD, None) => {
+                let (kind, content) = assets::find(head.uri.path()).ok_or(Error::NotFound)?;
+                Ok((kind, whole(content)))
+            }
+            _ => Err(Error::NotFound),
+        }
+    }
+}
+
+impl<B> tower::Service<Request<B>> for Console
+where
+    B: http_body::Body<Data: Send, Error: Into<tower::BoxError>> + Send + 'static,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        let answer = self.clone().answer(request);
+        Box::pin(async move { Ok(respond(answer.await)) })
+    }
+}
+
+fn respond(answer: Result<(&'static str, Body)>) -> Response<Body> {
+    let status = answer.as_ref().map_or_else(Error::status, |_| http::StatusCode::OK);
+    let (kind, body) =
+        answer.unwrap_or_else(|error| (calls::JSON, whole(json!({"error": error.to_string()}).to_string())));
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let headers = HEADERS.into_iter().chain([(header::CONTENT_TYPE, kind)]);
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+}
+
+pub(crate) fn whole(content: impl Into<Bytes>) -> Body {
+    Full::new(content.into()).boxed_unsync()
+}

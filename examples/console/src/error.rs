@@ -1,0 +1,67 @@
+//! What a call can fail with, and its HTTP status.
+
+use http::StatusCode;
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("the token is missing or wrong: open the link that the console printed")]
+    Token,
+    #[error("{0}")]
+    Forbidden(&'static str),
+    #[error("not found")]
+    NotFound,
+    #[error("{0}")]
+    Invalid(String),
+    /// The API server has answered, and would answer the same again.
+    #[error("{message}")]
+    Refused { code: u16, message: String },
+    #[error("the API server is unavailable: {0}")]
+    Unavailable(String),
+}
+
+impl Error {
+    pub(crate) fn status(&self) -> StatusCode {
+        match self {
+            Self::Token => StatusCode::UNAUTHORIZED,
+            Self::Forbidden(_) => StatusCode::FORBIDDEN,
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::Invalid(_) => StatusCode::BAD_REQUEST,
+            Self::Refused { code, .. } => StatusCode::from_u16(*code).unwrap_or(StatusCode::BAD_REQUEST),
+            Self::Unavailable(_) => StatusCode::BAD_GATEWAY,
+        }
+    }
+
+    /// The error for a `Status` of the API server.
+    pub(crate) fn of_status(code: u16, message: String) -> Self {
+        match code {
+            401 => Self::Unavailable(format!("it does not accept the client's credentials: {message}")),
+            400..429 => Self::Refused { code, message },
+            _ => Self::Unavailable(message),
+        }
+    }
+}
+
+impl From<kube::Error> for Error {
+    fn from(error: kube::Error) -> Self {
+        match error {
+            kube::Error::Api(status) => Self::of_status(status.code, status.message),
+            error => {
+                let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |it| it.source());
+                Self::Unavailable(causes.last().map(ToString::to_string).unwrap_or_default())
+            }
+        }
+    }
+}
+
+impl From<std::io::Error> for Error {
+    fn from(error: std::io::Error) -> Self {
+        Self::Unavailable(error.to_string())
+    }
+}
+
+/// For requests, answers and objects that cannot be read or written.
+pub(crate) fn invalid(error: impl std::fmt::Display) -> Error {
+    Error::Invalid(error.to_string())
+}

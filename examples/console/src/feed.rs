@@ -1,0 +1,53 @@
+//! Answers that stream: one JSON value a line, and an empty line as heartbeat.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, FutureExt, StreamExt, stream};
+use http_body::Frame;
+use http_body_util::{BodyExt, StreamBody};
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use crate::console::Body;
+use crate::error::Result;
+
+/// The page takes a silence of two of these for a lost connection.
+const HEARTBEAT: Duration = Duration::from_secs(10);
+
+/// Where messages go. A slow browser slows their producer.
+pub(crate) struct Feed(mpsc::Sender<Bytes>);
+
+impl Feed {
+    /// A body of what `work` sends, which runs as long as that body is read. Its last message is `end`, or an error.
+    pub(crate) fn body<F>(work: impl FnOnce(Self) -> F) -> Body
+    where
+        F: Future<Output = Result<()>> + Send + 'static,
+    {
+        let (sender, receiver) = mpsc::channel(4);
+        let (last, work) = (Self(sender.clone()), work(Self(sender)));
+        let work = async move {
+            let outcome = work.await.map_or_else(
+                |error| json!({"error": error.to_string(), "code": error.status().as_u16()}),
+                |()| json!({"end": true}),
+            );
+            last.send(&outcome).await;
+        };
+        let lines = stream::unfold(receiver, async |mut receiver| {
+            let line = tokio::time::timeout(HEARTBEAT, receiver.recv()).await;
+            Some((Some(line.unwrap_or(Some(Bytes::from_static(b"\n")))?), receiver))
+        });
+        let both = stream::select(lines, work.map(|()| None).into_stream());
+        StreamBody::new(both.filter_map(async |line| Some(Ok(Frame::data(line?))))).boxed_unsync()
+    }
+
+    pub(crate) async fn send(&self, message: &Value) {
+        let _unless_closed = self.0.send(format!("{message}\n").into()).await;
+    }
+}
+
+/// The next line, or its next `most` bytes; `None` at the end.
+pub(crate) async fn line(reader: &mut (impl AsyncBufRead + Unpin), most: u64) -> Result<Option<Vec<u8>>> {
+    let mut line = Vec::new();
+    Ok((reader.take(most).read_until(b'\n', &mut line).await? > 0).then_some(line))
+}

@@ -1,0 +1,127 @@
+//! What a call is about, as a path of the Kubernetes API.
+
+use http::{Method, Request, header};
+use kube::{Client, Resource};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use crate::error::{Error, Result, invalid};
+
+pub(crate) const JSON: &str = "application/json";
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
+/// Objects in one page of a list.
+const PAGE: &str = "500";
+
+/// A resource, or one object of it. What is empty does not narrow it.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Target {
+    pub(crate) group: String,
+    pub(crate) version: String,
+    pub(crate) resource: String,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    /// A field selector.
+    pub(crate) fields: String,
+    /// A label selector.
+    pub(crate) labels: String,
+}
+
+impl Target {
+    pub(crate) fn new(group: &str, version: &str, resource: &str) -> Self {
+        Self { group: group.into(), version: version.into(), resource: resource.into(), ..Self::default() }
+    }
+
+    pub(crate) fn of<K: Resource<DynamicType = ()>>() -> Self {
+        Self::new(&K::group(&()), &K::version(&()), &K::plural(&()))
+    }
+
+    pub(crate) fn named(self, namespace: &str, name: &str) -> Self {
+        Self { namespace: namespace.into(), name: name.into(), ..self }
+    }
+
+    /// A request with these parameters, except empty ones. No part of a target can lead to another path, such as a subresource.
+    pub(crate) fn request(&self, subresource: &str, query: &[(&str, &str)]) -> Result<Request<Vec<u8>>> {
+        let root = if self.group.is_empty() { "api" } else { "apis" };
+        let scope = if self.namespace.is_empty() { "" } else { "namespaces" };
+        let parts = [root, &self.group, &self.version, scope, &self.namespace, &self.resource, &self.name];
+        let is_odd = |part: &&str| matches!(*part, "." | "..") || part.contains(['/', '%']);
+        if self.version.is_empty() || self.resource.is_empty() || parts.iter().any(is_odd) {
+            return Err(invalid("no such resource or name"));
+        }
+        let parts = parts.into_iter().chain([subresource]).filter(|part| !part.is_empty());
+        let path: String = parts.map(|part| format!("/{}", utf8_percent_encode(part, ESCAPED))).collect();
+        let selectors = [("fieldSelector", self.fields.as_str()), ("labelSelector", &self.labels)];
+        let query = query.iter().chain(&selectors).filter(|(_, value)| !value.is_empty());
+        let query: Vec<_> =
+            query.map(|(key, value)| format!("{key}={}", utf8_percent_encode(value, ESCAPED))).collect();
+        Request::get(format!("{path}?{}", query.join("&"))).body(Vec::new()).map_err(invalid)
+    }
+
+    /// Fails unless this is one object.
+    pub(crate) fn object(&self) -> Result<&Self> {
+        Some(self).filter(|target| !target.name.is_empty()).ok_or_else(|| invalid("a name is required"))
+    }
+
+    pub(crate) async fn get<T: DeserializeOwned>(&self, client: &Client) -> Result<T> {
+        serde_json::from_value(fetch(client, self.object()?.request("", &[])?).await?).map_err(invalid)
+    }
+
+    /// The page of the list that `token` continues with, and the token of the next one, which is empty at the end.
+    pub(crate) async fn page(
+        &self,
+        client: &Client,
+        accept: &'static str,
+        token: &str,
+    ) -> Result<(Value, String)> {
+        let request = self.request("", &[("limit", PAGE), ("continue", token)])?;
+        let page = fetch(client, accepting(request, accept)).await?;
+        let next = text(&page["metadata"]["continue"]).to_owned();
+        Ok((page, next))
+    }
+
+    /// Hands over each object of the list. One that cannot be decoded is skipped.
+    pub(crate) async fn each<T: DeserializeOwned>(
+        &self,
+        client: &Client,
+        mut take: impl FnMut(T),
+    ) -> Result<()> {
+        let mut token = String::new();
+        loop {
+            let (mut page, next) = self.page(client, JSON, &token).await?;
+            let items = page["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
+            items.into_iter().filter_map(|item| serde_json::from_value(item).ok()).for_each(&mut take);
+            if next.is_empty() {
+                return Ok(());
+            }
+            token = next;
+        }
+    }
+}
+
+pub(crate) fn accepting(mut request: Request<Vec<u8>>, accept: &'static str) -> Request<Vec<u8>> {
+    request.headers_mut().insert(header::ACCEPT, header::HeaderValue::from_static(accept));
+    request
+}
+
+pub(crate) fn writing(mut request: Request<Vec<u8>>, method: Method, body: &Value) -> Request<Vec<u8>> {
+    let kind = if method == Method::PATCH { "application/merge-patch+json" } else { JSON };
+    request.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(kind));
+    (*request.method_mut(), *request.body_mut()) = (method, body.to_string().into_bytes());
+    request
+}
+
+/// The answer, which is an object.
+pub(crate) async fn fetch(client: &Client, request: Request<Vec<u8>>) -> Result<Value> {
+    let answer = serde_json::from_str(&client.request_text(request).await?).ok().filter(Value::is_object);
+    answer.ok_or_else(|| Error::Unavailable("its answer is no JSON object".into()))
+}
+
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub(crate) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}

@@ -1,0 +1,88 @@
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::Pod;
+
+use super::*;
+
+const WEB: &str = "
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}, matchExpressions: [{key: tier, operator: NotIn, values: [a, b]}]}
+  template: {metadata: {labels: {app: web}}, spec: {containers: [{name: c, image: web}]}}";
+
+fn pod(name: &str, more: &str) -> String {
+    format!(
+        "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, labels: {{app: {name}}}}}, spec: {{containers: [{{name: c, image: a}}], {more}}}}}\n"
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_goes_on_after_its_watch_was_dropped() {
+    let (cluster, console) = cluster(WEB).await;
+    let mut stream = send(&console, request("watch", &json!([core("secrets", "")]))).await.1;
+    assert_eq!(next(&mut stream).await["listed"], true);
+    for name in ["a", "b"] {
+        cluster.apply(&format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: {name}}}")).await.unwrap();
+        assert_eq!(next(&mut stream).await["rows"][0]["name"], name);
+        cluster.drop_watches();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn actions_apply_to_the_object_that_was_seen() {
+    let (cluster, console) = cluster(WEB).await;
+    let target = json!({"group": "apps", "version": "v1", "resource": "deployments", "namespace": "default", "name": "web"});
+    let shown = call(&console, "object", json!({"target": target})).await;
+    assert_eq!(shown["selector"], "app=web,tier notin (a,b)");
+    for action in [json!({"scale": 3}), json!({"restart": "now"}), json!({"delete": null})] {
+        let act =
+            |uid: &Value| call(&console, "act", json!({"target": target, "uid": uid, "action": action}));
+        assert!(act(&json!("another")).await["error"].is_string(), "{action}");
+        assert_eq!(act(&shown["uid"]).await, json!({}), "{action}");
+        if let Ok(web) = cluster.get::<Deployment>("web").await {
+            assert_eq!(web.spec.unwrap().replicas, Some(3));
+        }
+    }
+    cluster.wait_deleted::<Deployment>("web").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pending_pod_gets_a_verdict_on_each_node() {
+    let manifests = pod("picky", "nodeSelector: {disk: ssd}")
+        + &pod("gated", "schedulingGates: [{name: example.com/quota}]")
+        + &pod("claiming", "volumes: [{name: v, persistentVolumeClaim: {claimName: none}}]");
+    let (_cluster, console) = cluster(&manifests).await;
+    let picky = call(&console, "pending", core("pods", "picky")).await;
+    assert_eq!(picky["nodes"].as_array().unwrap().len(), 2, "{picky}");
+    assert_eq!(picky["nodes"][0][1], "NodeAffinity");
+    for (name, expected) in
+        [("gated", "scheduling gates"), ("claiming", "persistentvolumeclaim \"none\" not found")]
+    {
+        let answer = call(&console, "pending", core("pods", name)).await;
+        assert!(answer["message"].as_str().unwrap().contains(expected), "{answer}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_deciding_policy_is_named() {
+    let policy = "---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: db}
+spec: {podSelector: {matchLabels: {app: db}}, ingress: [{from: [{podSelector: {matchLabels: {app: web}}}], ports: [{port: 5432}]}]}";
+    let (cluster, console) = cluster(&(pod("web", "") + &pod("db", "") + policy)).await;
+    let web = cluster.wait_ready::<Pod>("web").await.unwrap().status.unwrap().pod_ip.unwrap();
+    cluster.wait_ready::<Pod>("db").await.unwrap();
+    for (from, port, allowed) in
+        [("default/web", 5432, true), (&web, 5432, true), ("web", 80, false), ("192.0.2.1", 5432, false)]
+    {
+        let answer =
+            call(&console, "reach", json!({"from": from, "to": "db", "port": port, "protocol": "TCP"})).await;
+        assert_eq!(
+            (&answer["allowed"], &answer["sides"][1]["policies"]),
+            (&json!(allowed), &json!(["default/db"])),
+            "{answer}"
+        );
+    }
+}
