@@ -42,7 +42,7 @@ class Page(unittest.TestCase):
         return self.see(expected)
 
     def see(self, expected: str, within: str = "body") -> str:
-        end = time.monotonic() + 90
+        end = time.monotonic() + 60
         while not re.search(expected, text := self.browser.find_element("css selector", within).text) and time.monotonic() < end:
             time.sleep(0.1)
         self.assertRegex(text, expected)
@@ -123,7 +123,7 @@ class Page(unittest.TestCase):
 
     def test_which_policy_decides(self) -> None:
         self.open("reach", "Port")
-        self.browser.find_element("name", "from").send_keys("192.0.2.1", Keys.TAB, "shop/db", Keys.ENTER)
+        self.browser.find_element("name", "from").send_keys("198.51.100.1", Keys.TAB, "shop/db", Keys.ENTER)
         self.see("Denied(?s:.*)ingress of shop/db is denied: it matches no rule of shop/db")
         self.screenshot("reach")
 

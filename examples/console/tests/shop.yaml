@@ -3,10 +3,6 @@ apiVersion: v1
 kind: Namespace
 metadata: {name: shop}
 ---
-apiVersion: v1
-kind: ServiceAccount
-metadata: {name: default, namespace: shop}
----
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web, namespace: shop}
@@ -25,12 +21,14 @@ metadata:
   labels: {app: db}
   annotations: {note: "<img id=injected src=x>"}
 spec:
+  nodeSelector: {disk: ssd}
   containers: [{name: db, image: localhost/demo, command: [sh, -c, 'echo "<img id=injected src=x>"; tick']}]
 ---
 apiVersion: v1
 kind: Pod
 metadata: {name: report, namespace: shop}
 spec:
+  nodeSelector: {disk: ssd}
   containers: [{name: report, image: localhost/demo, resources: {requests: {cpu: "900"}}}]
 ---
 apiVersion: apps/v1
@@ -40,7 +38,7 @@ spec:
   selector: {matchLabels: {app: mailer}}
   template:
     metadata: {labels: {app: mailer}}
-    spec: {containers: [{name: mailer, image: localhost/demo, command: [sh, -c, "exit 1"]}]}
+    spec: {nodeSelector: {disk: ssd}, containers: [{name: mailer, image: localhost/demo, command: [sh, -c, "exit 1"]}]}
 ---
 apiVersion: v1
 kind: Secret

@@ -62,6 +62,20 @@ pub(crate) fn claim_name(pod: &Pod, volume: &Volume) -> Option<(String, bool)> {
     }
 }
 
+/// Whether a volume is a PVC that no container of the pod mounts or maps. Such a one is not set up.
+pub(super) fn is_unused(pod: &Pod, volume: &Volume) -> bool {
+    let spec = spec_of(pod);
+    let lasting = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let ephemeral =
+        spec.ephemeral_containers.iter().flatten().map(|it| (&it.volume_mounts, &it.volume_devices));
+    let mut all = lasting.map(|it| (&it.volume_mounts, &it.volume_devices)).chain(ephemeral);
+    claim_name(pod, volume).is_some()
+        && !all.any(|(mounts, devices)| {
+            mounts.iter().flatten().any(|it| it.name == volume.name)
+                || devices.iter().flatten().any(|it| it.name == volume.name)
+        })
+}
+
 /// What a claim in the pod's namespace is bound to. One that is `own` was made for the pod, and another of that name is somebody else's.
 pub(super) async fn bound(client: &Client, pod: &Pod, name: &str, own: bool) -> Result<Bound> {
     let PodRef { namespace, name: pod, uid } = pod_ref(pod);

@@ -174,7 +174,10 @@ impl VolumeManager {
         let (inputs, renew) = self.sources.inputs(pod, volumes, fields).await?;
         let mut mounted = Mounted { renew, users, ..Mounted::default() };
         // The runtime mounts images.
-        let volumes: Vec<_> = volumes.iter().filter(|volume| volume.image.is_none()).collect();
+        let volumes: Vec<_> = volumes
+            .iter()
+            .filter(|volume| volume.image.is_none() && !super::claim::is_unused(pod, volume))
+            .collect();
         // Side by side, so that a driver that hangs or fails keeps no token from being renewed.
         let all = volumes.iter().map(|volume| self.mount_one(pod, volume, &dirs, &inputs, users));
         for (made, volume) in futures::future::join_all(all).await.into_iter().zip(volumes) {

@@ -23,7 +23,11 @@ fn config(folder: &tempfile::TempDir) -> Config {
 }
 
 fn claiming(name: &str) -> Value {
-    let mut pod = pod(name, "Always", json!([{"name": "c", "image": "web"}]));
+    let mut pod = pod(
+        name,
+        "Always",
+        json!([{"name": "c", "image": "web", "volumeMounts": [{"name": "d", "mountPath": "/d"}]}]),
+    );
     pod["spec"]["volumes"] = json!([{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]);
     pod
 }

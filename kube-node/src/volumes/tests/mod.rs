@@ -66,9 +66,12 @@ impl Node {
 
 /// A pod with these volumes.
 fn pod(name: &str, volumes: Value) -> Pod {
+    let mounts = Vec::from_iter(
+        volumes.as_array().into_iter().flatten().map(|it| json!({"name": it["name"], "mountPath": "/v"})),
+    );
     serde_json::from_value(json!({
         "metadata": {"name": name, "namespace": "default", "uid": format!("uid-{name}"), "labels": {"app": name}},
-        "spec": {"containers": [{"name": "c"}], "volumes": volumes},
+        "spec": {"containers": [{"name": "c", "volumeMounts": mounts}], "volumes": volumes},
     }))
     .unwrap()
 }

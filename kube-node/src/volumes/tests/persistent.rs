@@ -210,3 +210,10 @@ async fn nobody_unstages_what_somebody_begins_to_use() {
     volumes.drivers.unstage_unused_now().await;
     assert_eq!(slow.driver.staged(), ["v1"]);
 }
+
+#[tokio::test]
+async fn a_claim_that_no_container_uses_is_not_set_up() {
+    let (node, mut unused) = (Node::new(), claiming("a", "missing"));
+    unused.spec.as_mut().unwrap().containers[0].volume_mounts = None;
+    assert!(mount(&node.volumes(Vec::new()), &unused).await.unwrap().volumes.is_empty());
+}
