@@ -135,6 +135,8 @@ pub use kube_api_schema::gates::FeatureGates;
 pub use kube_api_schema::{decode, field, patch, schema, selector};
 pub use kube_api_storage::body::Body;
 pub use kube_api_storage::config::{Config, Webhooks};
+#[doc(hidden)]
+pub use kube_api_storage::stock::peek;
 pub use kube_api_storage::user::User;
 pub use kube_api_storage::{encrypt, request};
 pub use kube_api_values::quantity;

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use http::{Request, Response};
 use kube_api_kinds::kinds::Kinds;
 use kube_api_pki::pki::Identity;
-use kube_api_schema::error::Result;
+use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
 use kube_api_storage::config::Config;
 use kube_api_storage::encrypt::{EncryptedStore, Encryption};
 use kube_api_storage::reload;
 use kube_api_storage::reload::{Reloads, Watched};
+use kube_api_storage::stock::{self, Keys, Translation, Values};
 use kube_api_storage::survey::Survey;
 use kube_store::Store;
 use tokio::sync::watch;
@@ -60,6 +61,7 @@ pub struct Builder {
     audit: Option<(Policy, Arc<dyn AuditSink>)>,
     encryption: Option<Encryption>,
     requires_keys: bool,
+    stock_prefix: Option<String>,
     has_flow: bool,
     here: Here,
     endpoints: EndpointReconciler,
@@ -84,6 +86,7 @@ impl Builder {
             audit: None,
             encryption: None,
             requires_keys: false,
+            stock_prefix: None,
             has_flow: false,
             here: Here::default(),
             endpoints: EndpointReconciler::default(),
@@ -270,6 +273,15 @@ impl Builder {
         self
     }
 
+    /// Serves the stock cluster that has this `--etcd-prefix` in the store, or fails to start. One below `/registry` is found without this.
+    ///
+    /// A stock cluster's data stays in upstream's keys and encodings, so a kube-apiserver can run beside this server, or after it.
+    #[must_use]
+    pub fn stock_prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.stock_prefix = Some(prefix.into());
+        self
+    }
+
     /// Enables API Priority and Fairness: `FlowSchema`s and `PriorityLevelConfiguration`s decide which requests are
     /// served under overload, and the default ones are created. The sum of [`Config::max_requests_inflight`] and
     /// [`Config::max_mutating_requests_inflight`] is then the number of seats to share. Default: each of the two is a
@@ -308,23 +320,39 @@ impl Builder {
         ]
     }
 
-    fn survey(&self) -> Survey<'_> {
-        Survey { kinds: &self.kinds, encryption: self.encryption.as_ref(), requires_keys: self.requires_keys }
+    /// Checks that the store can be read whole. That of a stock cluster is from now on seen through its keys; returns whether it is one.
+    async fn survey(&mut self) -> Result<bool> {
+        let keys = Keys::detect(&*self.store, self.stock_prefix.as_deref().unwrap_or(stock::PREFIX)).await?;
+        match (&keys, &self.stock_prefix) {
+            (Some(keys), _) => self.store = keys.clone().over(Arc::clone(&self.store)),
+            (None, Some(prefix)) => {
+                return Err(Error::Unavailable(format!("the store has no stock cluster below {prefix}")));
+            }
+            (None, None) => {}
+        }
+        let is_stock = keys.is_some();
+        self.encryption = self.encryption.take().map(|encryption| encryption.with_keys(keys));
+        let Self { kinds, encryption, requires_keys, .. } = &*self;
+        Survey { kinds, encryption: encryption.as_ref(), requires_keys: *requires_keys, is_stock }
+            .check(&*self.store)
+            .await?;
+        Ok(is_stock)
     }
 
-    async fn start(self) -> Result<ApiServer> {
+    async fn start(mut self) -> Result<ApiServer> {
         self.config.validate()?;
         self.admission.config.validate()?;
-        self.survey().check(&*self.store).await?;
+        let is_stock = self.survey().await?;
         let clock = self.config.clock;
         let reloads = self.reloads();
         let (plain, calls) = MeasuredStore::over(self.store);
         let encrypted =
             self.encryption.map(|encryption| Arc::new(EncryptedStore::new(Arc::clone(&plain), encryption)));
         let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
+        let store = if is_stock { Values::default().over(store) } else { store };
         let steps = self.admission.first(&self.config);
         let mut registry = Registry::start(store, self.kinds, self.config, steps);
-        registry.encrypted = encrypted;
+        (registry.encrypted, registry.pool.has_bitmap) = (encrypted, is_stock);
         let in_flight = InFlight::new(&registry.config);
         let has_roles = auth::has(&self.steps, AuthorizationMode::Rbac);
         let wanted = Wanted { has_roles, has_flow: self.has_flow, endpoints: self.endpoints };

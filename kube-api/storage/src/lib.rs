@@ -6,7 +6,7 @@
 //! - [`request`] parses URLs and options, [`user`] is who sent a request, and [`body`] the body of a response.
 //! - [`config`] has the settings of a server.
 //! - `keys` says where an object is stored, `cache` is the watch cache, `encode` writes responses; `survey` checks a store before the
-//!   first write, and `reload` follows configuration files.
+//!   first write, `stock` translates to upstream's keys and encodings, and `reload` follows configuration files.
 
 pub mod body;
 pub mod config;
@@ -27,6 +27,8 @@ pub mod metrics;
 pub mod reload;
 #[doc(hidden)]
 pub mod services;
+#[doc(hidden)]
+pub mod stock;
 #[doc(hidden)]
 pub mod stored;
 #[doc(hidden)]

@@ -57,6 +57,21 @@ impl EtcdFlags {
     /// # Errors
     /// If a file cannot be read, or none of the URLs answers for a while, or a stock cluster has the prefix.
     pub async fn open(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
+        match self.open_any(urls).await? {
+            (store, None) => Ok(store),
+            (_, Some(prefix)) => Err(format!(
+                "etcd holds a stock Kubernetes cluster's objects below {prefix}; nothing was written. \
+                Serve them with kube-apiserver, or use another --etcd-prefix"
+            )
+            .into()),
+        }
+    }
+
+    /// The store, or all of etcd and the prefix if a stock cluster is below one other than the default.
+    pub(crate) async fn open_any(
+        &self,
+        urls: &[String],
+    ) -> Result<(Arc<dyn Store>, Option<String>), Failure> {
         let config = self.config(urls)?;
         let end = Instant::now() + PATIENCE;
         let store = loop {
@@ -73,23 +88,14 @@ impl EtcdFlags {
             tokio::spawn(async move { compacted.compact_every(interval).await });
         }
         let store: Arc<dyn Store> = Arc::new(store);
-        Ok(match self.etcd_prefix.trim_end_matches('/') {
-            PREFIX | "" => store,
-            prefix => rooted(store, format!("/{}", prefix.trim_start_matches('/'))).await?,
+        let prefix = format!("/{}", self.etcd_prefix.trim_matches('/'));
+        let namespaces = RangeRequest::prefix(format!("{prefix}/namespaces/")).with_limit(1).keys_only();
+        Ok(match prefix.as_str() {
+            PREFIX | "/" => (store, None),
+            _ if store.range(namespaces).await?.kvs.is_empty() => {
+                (Arc::new(RootedStore::new(store, prefix)), None)
+            }
+            _ => (store, Some(prefix)),
         })
     }
-}
-
-/// The keys below `root`. A stock API server with the same flag keeps its objects right there, where ours would never look.
-async fn rooted(store: Arc<dyn Store>, root: String) -> Result<Arc<dyn Store>, Failure> {
-    let namespaces = RangeRequest::prefix(format!("{root}/namespaces/")).with_limit(1).keys_only();
-    if let Some(found) = store.range(namespaces).await?.kvs.first() {
-        return Err(format!(
-            "etcd holds a stock Kubernetes cluster's objects, such as {}, which this server cannot read; nothing was written. \
-            Use another --etcd-prefix, and copy the objects with kubectl",
-            found.key.escape_ascii()
-        )
-        .into());
-    }
-    Ok(Arc::new(RootedStore::new(store, root)))
 }

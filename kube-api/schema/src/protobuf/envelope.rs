@@ -69,13 +69,13 @@ pub fn decode(body: &[u8]) -> Result<Value, String> {
 }
 
 #[derive(Default)]
-struct Envelope<'b> {
-    version: &'b str,
-    kind: &'b str,
-    raw: &'b [u8],
+pub(super) struct Envelope<'b> {
+    pub(super) version: &'b str,
+    pub(super) kind: &'b str,
+    pub(super) raw: &'b [u8],
 }
 
-fn open(bytes: &[u8]) -> Option<Envelope<'_>> {
+pub(super) fn open(bytes: &[u8]) -> Option<Envelope<'_>> {
     let mut found = Envelope::default();
     for field in Reader(bytes) {
         match field? {

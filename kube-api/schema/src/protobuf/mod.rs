@@ -10,6 +10,7 @@ mod list;
 mod read;
 mod special;
 mod table;
+mod unknown;
 mod wire;
 mod write;
 
@@ -18,6 +19,7 @@ mod tests;
 
 pub use envelope::{decode, encode, event};
 pub use list::List;
+pub use unknown::{unknown_field, unknown_key};
 
 /// Whether objects of this kind can be written.
 pub fn knows(api_version: &str, kind: &str) -> bool {

@@ -117,6 +117,10 @@ pub(super) fn delete_options() -> Option<&'static Message> {
 }
 
 impl Message {
+    pub(super) fn name(&self) -> &str {
+        self.name
+    }
+
     /// The fields by number.
     pub(super) fn fields(&self) -> &[Field] {
         self.fields.get_or_init(|| {

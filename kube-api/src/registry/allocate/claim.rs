@@ -70,6 +70,9 @@ impl Claim<'_> {
     }
 
     async fn give_back(&self, share: Share) -> Result<()> {
+        if let Some(port) = self.registry.in_bitmap(share) {
+            return self.registry.clear_bit(port, self.holder()).await;
+        }
         match self.registry.record(share).await?.filter(|record| record.holder() == self.holder()) {
             Some(record) => self.registry.erase(&record).await.map(drop),
             None => Ok(()),
@@ -104,10 +107,10 @@ impl Claim<'_> {
 
     /// `false`: somebody has it.
     async fn take(&mut self, share: Share) -> Result<bool> {
-        let is_free = if self.is_dry {
-            self.registry.record(share).await?.is_none()
-        } else {
-            self.registry.write_record(share, self.holder()).await?
+        let is_free = match (self.registry.in_bitmap(share), self.is_dry) {
+            (Some(port), true) => self.registry.bitmap().await?.is_free(port),
+            (None, true) => self.registry.record(share).await?.is_none(),
+            (_, false) => self.registry.write_record(share, self.holder()).await?,
         };
         Ok(is_free && self.taken.insert(share))
     }
@@ -136,6 +139,11 @@ impl Claim<'_> {
     async fn take_any(&mut self, wish: Wish, spec: &Value) -> Result<Option<Share>> {
         let registry = self.registry;
         let Wish::Address(at) = wish else {
+            if registry.pool.has_bitmap {
+                let bitmap = registry.bitmap().await?;
+                let is_free = |share: &Share| matches!(share, Share::Port(port) if bitmap.is_free(*port));
+                return self.take_first(registry.pool.ports().filter(is_free)).await;
+            }
             let known = registry.port_keys().await?;
             return self.take_first(registry.pool.ports().filter(|port| !known.contains(&key(*port)))).await;
         };

@@ -16,7 +16,9 @@ use crate::catalog::view::View;
 pub(crate) struct Pool {
     /// The ranges of the settings, that of the cluster's first family first.
     pub(crate) cidrs: Vec<IpNet>,
-    ports: RangeInclusive<u16>,
+    pub(super) ports: RangeInclusive<u16>,
+    /// Whether ports are recorded in a stock cluster's bitmap.
+    pub(crate) has_bitmap: bool,
     /// The ranges that objects say there are.
     pub(super) ranges: OnceLock<View<Vec<IpNet>>>,
     /// How many have been tried, of addresses and of ports. A search goes on from there, so that what was just given back rests, and
@@ -28,7 +30,13 @@ impl Pool {
     pub(crate) fn new(config: &Config) -> Self {
         let cidrs = std::iter::once(config.service_cidr).chain(config.secondary_service_cidr);
         let cidrs = cidrs.map(|range| range.trunc()).collect();
-        Self { cidrs, ports: config.node_ports.clone(), ranges: OnceLock::new(), tried: Default::default() }
+        Self {
+            cidrs,
+            ports: config.node_ports.clone(),
+            has_bitmap: false,
+            ranges: OnceLock::new(),
+            tried: Default::default(),
+        }
     }
 
     /// The address of the Service `kubernetes`.

@@ -90,6 +90,9 @@ impl Registry {
 
     /// Makes a record; `false`: there is one.
     pub(super) async fn write_record(&self, share: Share, [namespace, name]: Holder<'_>) -> Result<bool> {
+        if let Some(port) = self.in_bitmap(share) {
+            return self.set_bit(port).await;
+        }
         let mut record = json!({
             "metadata": {
                 "name": share.name(), "uid": self.uid(), "creationTimestamp": self.config.clock.rfc3339(),

@@ -73,7 +73,7 @@ trait Cipher: Send + Sync {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Encryption(Arc<Shared>);
+pub struct Encryption(Arc<Shared>, Option<crate::stock::Keys>);
 
 #[derive(Debug)]
 struct Shared {
@@ -95,7 +95,7 @@ impl Encryption {
         let (text, hash) = read(&path).await?;
         let rules = Rules::read(&text).await.map_err(Error::bad_request)?;
         let reloads = Arc::new(Reloads::new("encryption", &text));
-        Ok(Self(Arc::new(Shared { path, now: RwLock::new((Arc::new(rules), hash)), reloads })))
+        Ok(Self(Arc::new(Shared { path, now: RwLock::new((Arc::new(rules), hash)), reloads }), None))
     }
 
     /// From now on the file is looked at every minute, and what it says takes effect if it makes sense. Must be called within a tokio runtime.
@@ -103,6 +103,13 @@ impl Encryption {
     pub fn reloading(self) -> Self {
         tokio::spawn(follow(Arc::downgrade(&self.0)));
         self
+    }
+
+    /// The same providers, which authenticate these keys in place of the server's own.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_keys(self, keys: Option<crate::stock::Keys>) -> Self {
+        Self(self.0, keys)
     }
 
     fn rules(&self) -> Arc<Rules> {

@@ -14,6 +14,7 @@ use kube_store::{
 
 use super::Encryption;
 use super::chain::{Opened, plain};
+use crate::stock::Translation;
 
 /// Encrypts what goes into another store, and decrypts what comes out of it. Nobody can compare values: the same object looks different each time.
 #[derive(Debug)]
@@ -29,9 +30,14 @@ fn corrupt(what: String) -> Error {
 }
 
 impl Encryption {
-    async fn open_value(&self, key: &[u8], value: &Bytes) -> Result<Opened, String> {
+    /// The key as it is in the store, which a sealed value is bound to.
+    fn place(&self, key: &Bytes) -> Bytes {
+        self.1.as_ref().map_or_else(|| key.clone(), |keys| keys.key(key))
+    }
+
+    async fn open_value(&self, key: &Bytes, value: &Bytes) -> Result<Opened, String> {
         match self.rules().of(key) {
-            Some(chain) => chain.open(value, key).await,
+            Some(chain) => chain.open(value, &self.place(key)).await,
             None => plain(value),
         }
     }
@@ -44,7 +50,7 @@ impl Encryption {
         // `aescbc` with a wrong key makes noise, and does not always notice.
         let (plain, _) = self.open_value(&found.key, &found.value).await?;
         let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&plain).is_ok();
-        if is_json || plain == found.value {
+        if is_json || plain == found.value || (self.1.is_some() && plain.starts_with(b"k8s\0")) {
             Ok(())
         } else {
             Err("what was decrypted is not JSON".to_owned())
@@ -76,7 +82,7 @@ impl Encryption {
                 Op::Put(put) if !put.ignore_value => {
                     if let Some(chain) = self.rules().of(&put.key) {
                         let unavailable = |reason| Error::Unavailable { reason };
-                        put.value = chain.seal(&put.value, &put.key).map_err(unavailable)?;
+                        put.value = chain.seal(&put.value, &self.place(&put.key)).map_err(unavailable)?;
                     }
                 }
                 Op::Txn(inner) => self.encrypt(inner)?,

@@ -62,6 +62,8 @@ pub(super) struct Findings {
     stock: Keys,
     unknown: Keys,
     binary: Keys,
+    /// Of a stock cluster, with the first one's error.
+    undecodable: (Keys, String),
     /// Classes of which one value could be read; that another cannot is damage, not a missing key.
     proven: BTreeSet<Class>,
     undecryptable: BTreeMap<Class, (Keys, String)>,
@@ -88,6 +90,21 @@ impl Findings {
         false
     }
 
+    /// Notes a stock cluster's key; whether its value is encrypted or an object.
+    pub(super) fn decode(&mut self, found: &KeyValue) -> bool {
+        match crate::stock::decode(found) {
+            _ if found.value.starts_with(ENCRYPTED) => true,
+            Ok(object) => object.is_some(),
+            Err(why) => {
+                if self.undecodable.0.count == 0 {
+                    self.undecodable.1 = why;
+                }
+                self.undecodable.0.add(&found.key);
+                false
+            }
+        }
+    }
+
     /// The class of a value, if none of that class was read yet. What is neither an object nor encrypted is damaged, and has none.
     pub(super) fn unproven(&self, found: &KeyValue) -> Option<Class> {
         let through = |bytes: &Bytes, separator: u8, count: usize| {
@@ -96,6 +113,7 @@ impl Findings {
         };
         let prefix = match found.value.first() {
             Some(b'{') => Bytes::new(),
+            _ if found.value.starts_with(BINARY[0]) => Bytes::new(),
             _ => through(&found.value, b':', 5).filter(|prefix| prefix.starts_with(ENCRYPTED))?,
         };
         Some((through(&found.key, b'/', 4)?, prefix)).filter(|class| !self.proven.contains(class))
@@ -113,8 +131,10 @@ impl Findings {
 
     /// Why the server must not start. One odd value, and keys that are nobody's, do not keep it from its own objects.
     pub(super) fn refusal(&self) -> Option<String> {
-        let found = if self.stock.count > 0 {
-            format!("a stock Kubernetes cluster's objects ({})", self.stock)
+        let found = if self.undecodable.0.count > 0 {
+            format!("a stock Kubernetes cluster's objects ({}: {})", self.undecodable.0, self.undecodable.1)
+        } else if self.stock.count > 0 {
+            format!("a stock Kubernetes cluster's objects without its namespaces ({})", self.stock)
         } else if self.binary.count > usize::from(self.has_own) {
             format!("objects in protobuf or CBOR, as a stock kube-apiserver writes them ({})", self.binary)
         } else if self.unknown.count > 0 && !self.has_own {

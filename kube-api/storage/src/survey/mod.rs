@@ -25,6 +25,8 @@ pub struct Survey<'s> {
     pub encryption: Option<&'s Encryption>,
     /// Whether objects that cannot be decrypted are a reason not to start.
     pub requires_keys: bool,
+    /// Whether the store is a stock cluster's, seen through its [`Keys`](crate::stock::Keys).
+    pub is_stock: bool,
 }
 
 impl Survey<'_> {
@@ -36,7 +38,9 @@ impl Survey<'_> {
             let range = KeyRange::Range(from, Bytes::from_static(END));
             let page = store.range(RangeRequest::new(range).with_limit(PAGE)).await?.kvs;
             for found in &page {
-                if findings.place(&layout, found) && self.requires_keys {
+                let is_object =
+                    if self.is_stock { findings.decode(found) } else { findings.place(&layout, found) };
+                if is_object && self.requires_keys {
                     self.decrypt(found, &mut findings).await;
                 }
             }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use ipnet::IpNet;
-use kube_store::{Store, StoreExt};
+use kube_store::Store;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -49,7 +49,7 @@ impl Stored {
     /// `None` for a cluster that has never run.
     pub(super) async fn read(dir: &Path, store: Option<&dyn Store>) -> Result<Option<Self>, Failure> {
         let is_new = match store {
-            Some(store) => store.get("/registry/core/namespaces/default").await?.is_none(),
+            Some(store) => kube_api::peek(store, "/registry/core/namespaces/default".into()).await?.is_none(),
             None => dir.join("store").read_dir().map_or(true, |mut entries| entries.next().is_none()),
         };
         match (Self::in_folder(dir)?, store) {
@@ -73,8 +73,8 @@ impl Stored {
     /// Data folders of format versions 1 and 2 have no such file. The API server cannot be asked: it needs the Service range to start.
     async fn in_store(store: &dyn Store) -> Result<Self, Failure> {
         let get = async |path: &str| -> Result<Value, Failure> {
-            let found = store.get(format!("/registry/core/{path}")).await?;
-            Ok(found.and_then(|found| serde_json::from_slice(&found.value).ok()).unwrap_or_default())
+            let found = kube_api::peek(store, format!("/registry/core/{path}")).await?;
+            Ok(found.and_then(|found| serde_json::from_slice(&found).ok()).unwrap_or_default())
         };
         let service = get("services/default/kubernetes").await?;
         let node = get(&format!("nodes/{}", machine::host_name())).await?;

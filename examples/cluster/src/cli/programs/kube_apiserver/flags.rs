@@ -220,11 +220,15 @@ impl Flags {
         Ok(pki.service_account_key().to_owned())
     }
 
-    pub(crate) async fn store(&self) -> Result<Arc<dyn Store>, Failure> {
-        match self.etcd_servers.as_slice() {
-            [] => Ok(Arc::new(MemoryStore::new())),
-            urls => self.etcd.open(urls).await,
-        }
+    /// A server over the store that the flags name.
+    pub(crate) async fn builder(&self) -> Result<kube_api::Builder, Failure> {
+        let (store, stock_prefix) = match self.etcd_servers.as_slice() {
+            [] => (Arc::new(MemoryStore::new()) as Arc<dyn Store>, None),
+            urls => self.etcd.open_any(urls).await?,
+        };
+        Ok(stock_prefix
+            .into_iter()
+            .fold(kube_api::ApiServer::builder(store), kube_api::Builder::stock_prefix))
     }
 
     /// How to serve, and with which TLS at first.

@@ -52,8 +52,7 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
-    let mut builder =
-        ApiServer::builder(flags.store().await?).config(flags.config()?).kinds(flags.features.kinds()?);
+    let mut builder = flags.builder().await?.config(flags.config()?).kinds(flags.features.kinds()?);
     if flags.enable_priority_and_fairness {
         builder = builder.priority_and_fairness();
     }
