@@ -94,7 +94,7 @@ class Page(unittest.TestCase):
         self.screenshot("workloads")
 
     def test_a_custom_resource_comes_and_is_deleted_by_keyboard(self) -> None:
-        self.open("kinds", "All kinds")
+        self.open("kinds", "API version")
         self.press("/", "offer", *[Keys.TAB] * 4, Keys.ENTER)
         self.see("None")
         kubectl("create", "-f-", given={"apiVersion": "shop.example/v1", "kind": "Offer", "metadata": {"name": "sale"}, "slogan": MARKUP})

@@ -92,6 +92,15 @@ fn is_pending(bound: &Bound) -> bool {
     }
 }
 
+/// Whether to give this size up: the driver calls it impossible, or has failed for good and the user now asks for less.
+fn is_infeasible(bound: &Bound, error: &Error) -> bool {
+    let requests = bound.claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
+    let [asked, tried] =
+        [requests, bound.spec.capacity.as_ref()].map(|all| all?.get("storage").map(quantity::value));
+    matches!(error, Error::Invalid(_))
+        || (matches!(error, Error::Failed(_) | Error::Conflict(_)) && asked < tried)
+}
+
 /// The patch of the PVC after an attempt.
 fn outcome(bound: &Bound, grown: &Result<()>, now: &str) -> Value {
     let conditions = bound.claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
@@ -105,11 +114,8 @@ fn outcome(bound: &Bound, grown: &Result<()>, now: &str) -> Value {
         Err(error) => {
             let message = format!("failed to expand pvc with {error}");
             conditions.push(json!({"type": "NodeResizeError", "status": "True", "message": message, "lastTransitionTime": now}));
-            let state = if matches!(error, Error::Invalid(_)) {
-                "NodeResizeInfeasible"
-            } else {
-                "NodeResizeInProgress"
-            };
+            let state =
+                if is_infeasible(bound, error) { "NodeResizeInfeasible" } else { "NodeResizeInProgress" };
             json!({"allocatedResourceStatuses": {"storage": state}, "conditions": conditions})
         }
     };

@@ -14,8 +14,9 @@ use crate::framework::{Binding, PreBind};
 use crate::request::Objects;
 use crate::snapshot::{Claim, SELECTED_NODE, Storage, Volume};
 
-/// How often claims are looked at while they are being bound, as upstream.
-const POLL: Duration = Duration::from_secs(1);
+/// The shortest and the longest pause between two looks at a claim that is being bound. A local volume takes milliseconds; upstream
+/// always waits a second.
+const POLL: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
 
 #[async_trait]
 impl PreBind for VolumeBinding {
@@ -74,6 +75,7 @@ async fn bound(
     deadline: Instant,
 ) -> Result<(), Error> {
     let api = claims(client, claim);
+    let began = Instant::now();
     loop {
         let object = api.get(claim.name()).await.and_then(|text| read_claim(&text));
         let mut seen = Storage::default();
@@ -88,7 +90,7 @@ async fn bound(
         if Instant::now() >= deadline {
             return Err(Error::Volumes("context deadline exceeded".to_owned()));
         }
-        sleep(POLL).await;
+        sleep((began.elapsed() / 2).clamp(POLL[0], POLL[1])).await;
     }
 }
 

@@ -54,8 +54,10 @@ impl Holdings {
         let is_pods =
             |path: &std::path::PathBuf| path.iter().any(|part| part.as_encoded_bytes().starts_with(b"pod"));
         let leases = std::fs::read_dir(side.root.join("network/leases")).into_iter().flatten();
+        // The mounts that the namespace has inherited may go at any time.
+        let (mounts, root) = (std::fs::read_to_string("/proc/self/mounts")?, side.root.to_string_lossy());
         Ok(Self(vec![
-            ("mounts", std::fs::read_to_string("/proc/self/mounts")?.lines().count()),
+            ("mounts", mounts.lines().filter(|line| line.contains(&*root)).count()),
             ("cgroups", side.cgroups.iter().cloned().flat_map(tree).filter(is_pods).count()),
             ("veths", ip("-oneline link show type veth").await?),
             ("addresses", leases.count()),
