@@ -54,9 +54,21 @@ pub fn event(name: &str, object: &[u8]) -> Vec<u8> {
 /// # Errors
 /// What is wrong with it.
 pub fn decode(body: &[u8]) -> Result<Value, String> {
+    decode_as(body, |version, _| version)
+}
+
+/// Says for an API version and a kind in which version its message is read.
+pub type Alias = for<'v> fn(&'v str, &str) -> &'v str;
+
+/// Reads an object, in the version that `alias` names for its own.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn decode_as(body: &[u8], alias: Alias) -> Result<Value, String> {
     let envelope = body.strip_prefix(MAGIC).ok_or(NO_MESSAGE)?;
     let malformed = || "the protobuf body is malformed".to_owned();
     let Envelope { version, kind, raw } = open(envelope).ok_or_else(malformed)?;
+    let version = alias(version, kind);
     let options = || (kind == "DeleteOptions").then(table::delete_options).flatten();
     let message = table::kind(version, kind)
         .or_else(options)

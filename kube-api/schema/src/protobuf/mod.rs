@@ -17,7 +17,7 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub use envelope::{decode, encode, event};
+pub use envelope::{Alias, decode, decode_as, encode, event};
 pub use list::List;
 pub use unknown::{unknown_field, unknown_key};
 

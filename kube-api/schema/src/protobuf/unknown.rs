@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::envelope::{Envelope, MAGIC, open};
+use super::envelope::{Alias, Envelope, MAGIC, open};
 use super::table::{self, Mark, Message, Type};
 use super::wire::{Reader, Wire};
 
@@ -10,9 +10,9 @@ use super::wire::{Reader, Wire};
 const DEPTH: usize = 16;
 
 /// The first such field of an object that [decodes](super::decode). Zeros do not count: Go writes them for fields that nobody has set.
-pub fn unknown_field(body: &[u8]) -> Option<String> {
+pub fn unknown_field(body: &[u8], alias: Alias) -> Option<String> {
     let Envelope { version, kind, raw } = open(body.strip_prefix(MAGIC)?)?;
-    in_message(raw, table::kind(version, kind)?)
+    in_message(raw, table::kind(alias(version, kind), kind)?)
 }
 
 /// The first such field of an object in JSON.

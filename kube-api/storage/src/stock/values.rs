@@ -20,6 +20,16 @@ pub struct Values {
     newer: Mutex<HashMap<Bytes, (Revision, String)>>,
 }
 
+/// For a release after a kind became GA, upstream still stores its last beta, whose fields are the same.
+fn alias<'v>(version: &'v str, kind: &str) -> &'v str {
+    match (version, kind) {
+        ("resource.k8s.io/v1beta2", _) => "resource.k8s.io/v1",
+        ("storage.k8s.io/v1beta1", "VolumeAttributesClass") => "storage.k8s.io/v1",
+        ("networking.k8s.io/v1beta1", "IPAddress" | "ServiceCIDR") => "networking.k8s.io/v1",
+        _ => version,
+    }
+}
+
 /// An object as this server would have stored it, and the first field that it does not know. `None` if the key is not an object's.
 pub(crate) fn decode(found: &KeyValue) -> Result<Option<(Bytes, Option<String>)>, String> {
     if found.value.is_empty() || !is_object(&found.key) {
@@ -27,12 +37,14 @@ pub(crate) fn decode(found: &KeyValue) -> Result<Option<(Bytes, Option<String>)>
     }
     let (mut object, mut unknown) = match found.value.first() {
         Some(b'{') => (serde_json::from_slice(&found.value).map_err(|error| error.to_string())?, None),
-        _ => (protobuf::decode(&found.value)?, protobuf::unknown_field(&found.value)),
+        _ => (protobuf::decode_as(&found.value, alias)?, protobuf::unknown_field(&found.value, alias)),
     };
     crd::to_v1(&mut object);
     let (version, name) = (text(&object, "/apiVersion"), text(&object, "/kind"));
-    match Kinds::builtin().of_object(version, name) {
+    let version = alias(version, name).to_owned();
+    match Kinds::builtin().of_object(&version, name) {
         Some(kind) => {
+            object["apiVersion"] = version.into();
             if found.value.starts_with(b"{") {
                 unknown = protobuf::unknown_key(&object);
             }
