@@ -131,7 +131,7 @@ mod tests {
     fn ports_are_read_from_the_address() {
         let check = |values: &[&str], expected: Result<&[u16], &str>| {
             let parameters: Vec<_> = values.iter().map(|v| ("port".to_owned(), (*v).to_owned())).collect();
-            let read = ports(&parameters).map_err(|error| error.to_string());
+            let read = ports(&parameters).and_then(counted).map_err(|error| error.to_string());
             assert_eq!(read.as_deref().map_err(String::as_str), expected, "{values:?}");
         };
         check(&["80"], Ok(&[80]));
