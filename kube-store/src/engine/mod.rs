@@ -144,6 +144,17 @@ pub trait Engine: Send + Debug + 'static {
     }
 }
 
+/// Whether `engine` has an entry whose key starts with `prefix`.
+pub(crate) fn holds(engine: &dyn Engine, prefix: &[u8]) -> bool {
+    let mut found = false;
+    // The error only ends the scan; one of the disk comes again with the next read.
+    let _ = engine.load(prefix, &mut |_, _| {
+        found = true;
+        Err(io::ErrorKind::AlreadyExists.into())
+    });
+    found
+}
+
 /// A write batch: puts and deletes that are committed atomically, in one buffer.
 #[doc(alias = "WriteBatch")]
 #[derive(Debug, Default)]

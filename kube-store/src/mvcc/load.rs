@@ -7,13 +7,22 @@ use super::history::History;
 use super::log::{Entry, Log};
 use super::version::Version;
 use super::{Change, State};
-use crate::engine::Engine;
+use crate::engine::{Engine, holds};
 use crate::{Error, Event, EventKind, KeyValue, Result, Revision};
 
 impl State {
+    /// First bytes of the store's own keys in an engine, in order. A Raft member keeps its records beside them.
+    #[cfg(any(feature = "raft", feature = "server"))]
+    pub(crate) const PREFIXES: [&[u8]; 5] = [b"f", b"l", b"m", b"s", b"v"];
+
     /// Reads everything that `engine` holds. Leases start their time to live again. What a compaction did not come to
     /// delete before a crash is noted to be deleted now.
     pub(crate) fn load(engine: &dyn Engine, now: Instant) -> Result<Self> {
+        if holds(engine, b"ri") {
+            let reason = "the data belongs to a member of a Raft cluster: start it as that member, with \
+                --force-new-cluster if the others are lost for good";
+            return Err(Error::Unavailable { reason: reason.into() });
+        }
         Self::load_below(engine, &[&[]], now)
     }
 
@@ -97,6 +106,9 @@ impl Loader {
         if revision != self.revision {
             self.end_revision();
             self.revision = revision;
+            if revision > self.state.compacted {
+                self.fill_compacted();
+            }
             if revision != self.state.log.next() {
                 let wanted = self.state.log.next();
                 return Err(Error::corrupt(format!(
@@ -108,6 +120,13 @@ impl Loader {
         let kind = if kv.version > 0 { EventKind::Put } else { EventKind::Delete };
         self.events.push(Event { kind, kv, prev: None });
         Ok(())
+    }
+
+    /// The log begins with the events of the compacted revision. A snapshot has none where that was a deletion or was bumped.
+    fn fill_compacted(&mut self) {
+        if self.state.log.next() == self.state.compacted {
+            self.state.log.push(Box::default());
+        }
     }
 
     fn end_revision(&mut self) {
@@ -186,6 +205,7 @@ impl Loader {
     /// The state that they make.
     pub(crate) fn finish(mut self) -> Result<State> {
         self.end_revision();
+        self.fill_compacted();
         self.index();
         let mut state = self.state;
         (state.visible, state.taken) = (state.head, state.head);
