@@ -46,6 +46,7 @@
 //! - `EtcdStore` (feature `etcd`) stores everything in an etcd cluster; `EtcdConfig` has its endpoints and
 //!   certificates.
 //! - `EtcdServer` (feature `server`) serves the etcd v3 API on any store, over gRPC and as JSON, for `etcdctl` and a stock kube-apiserver.
+//! - `snapshot` (feature `server`) saves and verifies etcd snapshots without a running store, and bumps a restored revision.
 //! - `raft` (feature `raft`) replicates the store over several members.
 //! - `testing` (feature `testing`) is the conformance suite that every implementation of [`Store`] must pass.
 //! - `mvcc` (private) is the pure, synchronous core that all our stores share; `driver` runs it.
@@ -83,7 +84,7 @@ pub use etcd::{EtcdConfig, EtcdStore};
 #[cfg(feature = "server")]
 pub use etcd::{
     EtcdServer, JsonWebTokens, Keepalive, Listener, Member, ServerConfig, SnapshotCheck, TokenKeyError,
-    common_name,
+    common_name, snapshot,
 };
 pub use ext::{StoreExt, Swap};
 pub use key_value::{KeyRange, KeyValue, Revision};

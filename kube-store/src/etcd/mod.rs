@@ -14,7 +14,7 @@ mod store;
 #[cfg(feature = "server")]
 pub use self::server::{
     EtcdServer, JsonWebTokens, Keepalive, Listener, Member, ServerConfig, SnapshotCheck, TokenKeyError,
-    common_name,
+    common_name, snapshot,
 };
 #[cfg(feature = "etcd")]
 pub use self::{client::EtcdConfig, store::EtcdStore};

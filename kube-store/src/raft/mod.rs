@@ -29,6 +29,7 @@
 //! - [`Transport`] carries opaque bytes between members; [`LocalNetwork`] does so within a process, `PeerNetwork` (with
 //!   feature `server`) over gRPC.
 //! - [`MemberChange`] is a membership change; [`RaftStatus`] is a member's view of the group.
+//! - [`force_new_cluster`] makes one member a whole group after a quorum is lost for good.
 //! - Private: `core` is a member's pure state machine, run by `driver` and, with fault injection, by
 //!   `testing::simulation`. `command` is the format of log entries, `wire` of peer messages, `record` of data on disk;
 //!   `snapshot` and `transfer` catch up a member that is too far behind.
@@ -36,7 +37,7 @@
 //! Differences from etcd: a lease keep-alive is replicated like a write, so it costs as much as one and survives a
 //! leader change. While a snapshot is being sent, the leader retains what a compaction would free. As in etcd: if the
 //! leader of a two-member group is removed and crashes or becomes unreachable before the other member learns of the
-//! removal, that member has no quorum and must be restored from a snapshot, as etcd's Raft documentation also warns.
+//! removal, that member has no quorum and needs [`force_new_cluster`], as etcd's Raft documentation also warns.
 
 mod codec;
 mod command;
@@ -45,6 +46,7 @@ pub(crate) mod core;
 #[cfg(any(test, feature = "testing"))]
 mod decode;
 mod driver;
+mod force;
 mod log;
 mod members;
 #[cfg(feature = "server")]
@@ -63,9 +65,12 @@ mod window;
 mod wire;
 
 pub use self::config::{RaftConfig, ReadMode, Start};
+pub use self::force::force_new_cluster;
 pub use self::members::{MemberChange, MemberInfo};
 #[cfg(feature = "server")]
-pub use self::peer::{PeerConfig, PeerMetrics, PeerNetwork, PeerServer, PeerTls, ask_for_members, found};
+pub use self::peer::{
+    PeerConfig, PeerMetrics, PeerNetwork, PeerServer, PeerTls, ask_for_members, found, was_removed,
+};
 pub use self::status::{RaftStatus, Role};
 pub use self::store::RaftStore;
 pub use self::transport::{Inbox, LocalNetwork, Transport};

@@ -194,6 +194,13 @@ pub(super) fn identity(engine: &dyn Engine) -> Result<Option<(u64, u64)>> {
     Ok(loaded.identity)
 }
 
+/// The members as of the last applied entry.
+pub(super) fn members(engine: &dyn Engine) -> Result<Members> {
+    let mut loaded = Loaded::default();
+    scan(engine, b"ra", |key, value| loaded.add(key, value))?;
+    Ok(loaded.applied.members)
+}
+
 /// Visits every record below a prefix with errors of ours.
 fn scan(engine: &dyn Engine, prefix: &[u8], mut visit: impl FnMut(&[u8], Bytes) -> Result<()>) -> Result<()> {
     let mut outcome = Ok(());
@@ -271,4 +278,4 @@ impl Loaded {
 }
 
 /// First bytes of the keys that are the store's, in order.
-pub(super) const OF_THE_STORE: [&[u8]; 5] = [b"f", b"l", b"m", b"s", b"v"];
+pub(super) const OF_THE_STORE: [&[u8]; 5] = crate::mvcc::State::PREFIXES;

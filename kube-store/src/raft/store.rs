@@ -53,6 +53,11 @@ impl RaftStore {
         record::identity(engine)
     }
 
+    /// Returns the member list stored in `engine`, which may be stale. Blocks.
+    pub fn stored_members(engine: &dyn Engine) -> Result<Vec<MemberInfo>> {
+        Ok(record::members(engine)?.all.into_values().collect())
+    }
+
     /// Starts the member that `engine` holds, or a new one. It reaches others through `transport`, and others reach it
     /// through [`RaftStore::inbox`]. Call it within a tokio runtime.
     ///
@@ -171,6 +176,21 @@ impl RaftStore {
     /// Does a serializable read of this member's local state, which may be stale.
     pub async fn range_serializable(&self, request: RangeRequest) -> Result<RangeResponse> {
         self.store.range(request).await
+    }
+
+    /// This member's own state, for reads that need no quorum.
+    #[cfg(feature = "server")]
+    pub(crate) fn local(&self) -> &dyn Store {
+        &*self.store
+    }
+
+    /// Waits until this member has applied all that is committed, if there is a leader to say how much that is.
+    #[cfg(feature = "server")]
+    pub(crate) async fn catch_up_if_led(&self) {
+        if self.leader().is_some() {
+            // Without a quorum, what it has is all that can be had.
+            let _ = timeout(2 * self.election_timeout(), self.catch_up()).await;
+        }
     }
 
     /// Stops this member and waits until its engine is closed.

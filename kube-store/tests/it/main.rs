@@ -20,6 +20,7 @@ mod peer;
 mod planted;
 mod queue;
 mod raft;
+mod recovery;
 mod standing;
 mod streams;
 mod upkeep;

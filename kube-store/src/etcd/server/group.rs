@@ -138,6 +138,18 @@ impl Group {
         }
     }
 
+    /// What a snapshot is made of: this member's own state, which is current if there is a quorum and available if there is none.
+    pub(super) async fn own_state<'s>(&'s self, store: &'s dyn Store) -> &'s dyn Store {
+        match self {
+            Self::Alone(_) => store,
+            #[cfg(feature = "raft")]
+            Self::Raft(member) => {
+                member.catch_up_if_led().await;
+                member.local()
+            }
+        }
+    }
+
     /// Waits until there was no leader for some time.
     pub(super) async fn lose_leader(&self) {
         match self {

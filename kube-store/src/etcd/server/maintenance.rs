@@ -168,9 +168,10 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Answer<Self::SnapshotStream> {
         self.administrator(request).await?;
         let begun = Instant::now();
-        let history = self.history(None).await?;
-        let leases = history::leases(&*self.store).await.map_err(convert::status)?;
-        let records = self.store.records(Vec::new()).await.map_err(convert::status)?;
+        let store = self.group.own_state(&*self.store).await;
+        let history = History::read(store, None).await.map_err(convert::status)?;
+        let leases = history::leases(store).await.map_err(convert::status)?;
+        let records = store.records(Vec::new()).await.map_err(convert::status)?;
         let (sender, receiver) = mpsc::channel(QUEUE);
         let (stamp, metrics) = (self.group.stamp(), self.metrics.clone());
         tokio::task::spawn_blocking(move || {

@@ -29,6 +29,7 @@ mod plain;
 mod queue;
 mod restore;
 mod rpc;
+pub mod snapshot;
 mod watch;
 
 pub use self::auth::{JsonWebTokens, TokenKeyError};

@@ -55,7 +55,7 @@ pub(crate) fn restore(snapshot: &Path, check: SnapshotCheck, engine: &mut dyn En
 }
 
 /// Length of the database without its checksum, which is right.
-fn checked_length(file: &mut File, check: SnapshotCheck) -> Result<u64> {
+pub(super) fn checked_length(file: &mut File, check: SnapshotCheck) -> Result<u64> {
     /// Pages are multiples of this, so whatever is left over is a checksum.
     const UNIT: u64 = 512;
     let length = file.metadata().map_err(Error::storage)?.len();

@@ -1,12 +1,15 @@
 //! How the members of a group come to their numbers.
 
+use std::time::Duration;
+
 use sha2::{Digest, Sha256};
-use tonic::Request;
+use tonic::{Code, Request};
 
 use super::dial::{PeerTls, dial};
 use super::r#gen::messages as pb;
 use super::r#gen::messages::peer_client::PeerClient;
 use super::service::from_wire;
+use super::{GROUP, MEMBER, REMOVED};
 use crate::raft::MemberInfo;
 use crate::{Error, Result};
 
@@ -63,4 +66,22 @@ async fn ask(url: &str, tls: Option<&PeerTls>) -> Result<(u64, Vec<MemberInfo>)>
     let answer = client.members(Request::new(pb::MembersRequest {})).await;
     let answer = answer.map_err(|status| unavailable(status.message().to_owned()))?.into_inner();
     Ok((answer.group, answer.members.into_iter().map(from_wire).collect()))
+}
+
+/// Whether one of `peers` says that member `id` of `cluster` was removed. Ask before the member starts: removed members that
+/// return together would elect a leader among themselves until they hear of it. Peers that are silent for a second say nothing.
+pub async fn was_removed(cluster: u64, id: u64, peers: &[MemberInfo], tls: Option<&PeerTls>) -> bool {
+    let says_so = async |url: &String| {
+        let mut request = Request::new(futures::stream::empty::<pb::Frames>());
+        for (name, number) in [(GROUP, cluster), (MEMBER, id)] {
+            request.metadata_mut().insert(name, format!("{number:x}").parse().ok()?);
+        }
+        let refusal = PeerClient::new(dial(url, tls).await.ok()?).messages(request).await.err()?;
+        Some(refusal.code() == Code::PermissionDenied && refusal.message() == REMOVED)
+    };
+    let mut asked = Vec::new();
+    for url in peers.iter().filter(|peer| peer.id != id).flat_map(|peer| &peer.peer_urls) {
+        asked.push(tokio::time::timeout(Duration::from_secs(1), says_so(url)));
+    }
+    futures::future::join_all(asked).await.contains(&Ok(Some(true)))
 }

@@ -14,7 +14,7 @@ mod service;
 mod tests;
 
 pub use self::dial::PeerTls;
-pub use self::founding::{ask_for_members, found};
+pub use self::founding::{ask_for_members, found, was_removed};
 pub use self::metrics::PeerMetrics;
 pub use self::network::{PeerConfig, PeerNetwork};
 pub use self::service::PeerServer;

@@ -6,13 +6,14 @@ use std::time::Duration;
 use kube_store::engine::Engine;
 use kube_store::raft::{
     MemberChange, MemberInfo, PeerConfig, PeerNetwork, PeerServer, PeerTls, RaftConfig, RaftStore,
+    was_removed,
 };
 use kube_store::{EtcdServer, Member, ServerConfig};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::origin::Identity;
-use super::{Origin, Place};
+use super::{Origin, Place, Removed};
 use crate::cli::Failure;
 
 /// How long a member that stops waits for another to lead.
@@ -38,12 +39,25 @@ impl GroupMember {
         tls: Option<PeerTls>,
     ) -> Result<Self, Failure> {
         let Identity { cluster, id, start, known } = origin.identity(&engine, tls.as_ref()).await?;
+        let peers = RaftStore::stored_members(&engine)?;
+        if was_removed(cluster, id, &peers, tls.as_ref()).await {
+            return Err(Removed.into());
+        }
         tracing::info!(cluster = %format_args!("{cluster:x}"), member = %format_args!("{id:x}"), "starting");
         let network = PeerNetwork::new(PeerConfig { tls, ..PeerConfig::new(cluster, id, known) });
         let config = RaftConfig { id, cluster, start, ..config };
         let store = Arc::new(RaftStore::open(engine, config, Arc::new(network.clone())).await?);
         network.attach(store.inbox());
         Ok(Self { store, network })
+    }
+
+    /// Tells whether the member has been removed, also after it has stopped.
+    pub(crate) fn removal(&self) -> impl Fn() -> bool + use<> {
+        let status = self.store.watch_status();
+        move || {
+            let status = status.borrow();
+            status.removed.contains(&status.id)
+        }
     }
 
     /// Answers the other members at `peers` for as long as `clients` are served, or until it is removed.

@@ -3,6 +3,7 @@
 mod group;
 mod listen;
 mod origin;
+mod removed;
 mod tls;
 
 use kube_store::EtcdServer;
@@ -14,6 +15,7 @@ pub use crate::cli::programs::etcd::main;
 pub use group::GroupMember;
 pub use listen::{Place, listen};
 pub use origin::Origin;
+pub(crate) use removed::Removed;
 pub(crate) use tls::client_tls;
 pub use tls::{identity, mutual_tls, pki_dir};
 

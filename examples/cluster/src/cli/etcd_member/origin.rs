@@ -70,6 +70,13 @@ impl Origin {
         }
         let others = self.named()?.into_iter().filter(|(name, _)| *name != self.name);
         let others: Vec<String> = others.flat_map(|(_, urls)| urls).collect();
+        if self.exists && others.is_empty() {
+            return Err(
+                "the data directory holds no member, and --initial-cluster-state=existing names no other \
+                member: its data is lost"
+                    .into(),
+            );
+        }
         if self.exists {
             return self.join(&others, tls).await;
         }

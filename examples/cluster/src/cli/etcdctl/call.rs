@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -10,9 +13,10 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
+use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::cli::Failure;
@@ -82,6 +86,28 @@ impl Server {
         let (status, text) = (answer.status(), answer.into_body().collect().await?.to_bytes());
         let said: Value = serde_json::from_slice(&text).unwrap_or_default();
         Err(said["message"].as_str().map_or_else(|| status.to_string(), str::to_owned).into())
+    }
+
+    /// Saves a snapshot. `patience` is for each piece, and for the wait before the first.
+    pub(crate) async fn snapshot(&self, mut out: tokio::fs::File, patience: Duration) -> Result<(), Failure> {
+        let (mut body, mut rest) =
+            (self.send("maintenance/snapshot", &json!({})).await?.into_body(), Vec::new());
+        while let Some(frame) = timeout(patience, body.frame()).await? {
+            rest.extend_from_slice(frame?.data_ref().map(|data| &data[..]).unwrap_or_default());
+            while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
+                let message: Value = serde_json::from_slice(rest.drain(..=end).as_slice())?;
+                if let Some(error) = message["error"]["message"].as_str() {
+                    return Err(error.into());
+                }
+                out.write_all(&STANDARD.decode(message["result"]["blob"].as_str().unwrap_or_default())?)
+                    .await?;
+            }
+        }
+        if !rest.is_empty() {
+            return Err(String::from_utf8_lossy(&rest).into_owned().into());
+        }
+        out.flush().await?;
+        Ok(out.sync_all().await?)
     }
 
     async fn connect(&self) -> Result<Box<dyn Io>, Failure> {

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http_body_util::BodyExt;
 use serde_json::{Value, json};
-use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
 use super::call::Server;
@@ -225,21 +223,7 @@ async fn save(flags: &Flags, file: &Path) -> Result<(), Failure> {
     };
     let mut part = file.as_os_str().to_owned();
     part.push(".part");
-    let mut out = tokio::fs::File::create(&part).await?;
-    let mut body = server.send("maintenance/snapshot", &json!({})).await?.into_body();
-    let mut rest = Vec::new();
-    while let Some(frame) = timeout(patience(flags), body.frame()).await? {
-        rest.extend_from_slice(frame?.data_ref().map(|data| &data[..]).unwrap_or_default());
-        while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
-            let line: Vec<u8> = rest.drain(..=end).collect();
-            let message: Value = serde_json::from_slice(&line)?;
-            out.write_all(&STANDARD.decode(message["result"]["blob"].as_str().unwrap_or_default())?).await?;
-        }
-    }
-    if !rest.is_empty() {
-        return Err(String::from_utf8_lossy(&rest).into_owned().into());
-    }
-    out.sync_all().await?;
+    server.snapshot(tokio::fs::File::create(&part).await?, patience(flags)).await?;
     tokio::fs::rename(&part, file).await?;
     println!("Snapshot saved at {}", file.display());
     Ok(())

@@ -12,7 +12,7 @@ use super::listen::{self, Listener};
 use super::server::{self, Listeners};
 use super::tls;
 use crate::cli::Failure;
-use crate::cli::etcd_member::{GroupMember, Place};
+use crate::cli::etcd_member::{GroupMember, Place, Removed};
 
 /// Where a member listens for others when nothing is said.
 const LISTEN: &str = "http://127.0.0.1:2380";
@@ -30,11 +30,17 @@ pub(crate) async fn serve<E: Engine>(
     let tls = settings.peer_tls()?.map(|files| tls::watch_client(files, stop.clone())).transpose()?;
     let peers = listen(&settings, &stop)?;
     let disk = Some(engine.metrics());
-    let member = GroupMember::open(engine, &settings.origin(), raft_config(&settings)?, tls).await?;
+    let member = GroupMember::open(engine, &settings.origin(), raft_config(&settings)?, tls).await;
+    if member.as_ref().is_err_and(|error| error.is::<Removed>()) {
+        Removed::mark(&settings.data_dir())?;
+    }
+    let member = member?;
+    let was_removed = member.removal();
     let place = |Listener { listener, tls, file }| (Place { listener, tls }, file);
     let (peers, _files): (Vec<_>, Vec<_>) = peers.into_iter().map(place).unzip();
     let config = ServerConfig { disk, ..server::server_config(&settings)? };
-    member.run(config, peers, |server| server::serve_clients(server, clients, shutdown)).await
+    member.run(config, peers, |server| server::serve_clients(server, clients, shutdown)).await?;
+    if was_removed() { Removed::mark(&settings.data_dir()) } else { Ok(()) }
 }
 
 fn listen(settings: &Settings, stop: &CancellationToken) -> Result<Vec<Listener>, Failure> {

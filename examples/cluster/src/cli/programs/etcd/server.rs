@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_store::engine::{Engine, LogEngine, Measured};
+use kube_store::raft::{RaftStore, force_new_cluster};
 use kube_store::{
     Config, EmbeddedStore, EtcdServer, JsonWebTokens, Keepalive, Member, MemoryStore, ServerConfig,
 };
@@ -15,6 +16,7 @@ use super::flags::{Engine as EngineKind, Settings, TokenFlags};
 use super::listen::{Listener, listen};
 use super::{group, tls};
 use crate::cli::Failure;
+use crate::cli::etcd_member::Removed;
 use crate::cli::state_dir::make_private;
 
 /// What etcd has in its data folder.
@@ -77,8 +79,17 @@ async fn serve_on<E: Engine>(
     }
     make_private(&dir)?;
     let opened = tokio::task::spawn_blocking(move || open(&dir));
-    let engine = Measured::new(opened.await?.map_err(|error| format!("{named}: {error}"))?);
-    if settings.in_group() || kube_store::raft::RaftStore::identity(&engine)?.is_some() {
+    let mut engine = Measured::new(opened.await?.map_err(|error| format!("{named}: {error}"))?);
+    Removed::check(&settings.data_dir())?;
+    let is_member = RaftStore::identity(&engine)?.is_some();
+    if is_member && settings.force_new_cluster {
+        let removed = force_new_cluster(&mut engine)?.len();
+        tracing::warn!(
+            removed,
+            "forced a new cluster; start without --force-new-cluster before adding members"
+        );
+    }
+    if settings.in_group() || is_member {
         return group::serve(settings, engine, listeners, shutdown).await;
     }
     let disk = Some(engine.metrics());

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use kube_store::{EmbeddedStore, SnapshotCheck};
+use kube_store::engine::LogEngine;
+use kube_store::{EmbeddedStore, SnapshotCheck, snapshot};
 
 use crate::cli::Failure;
 
@@ -37,6 +38,12 @@ enum Snapshot {
         /// Accept a database file with a missing or wrong checksum.
         #[arg(long)]
         skip_hash_check: bool,
+        /// Raise the revision by this much, so that it is newer than any that a client has seen.
+        #[arg(long, requires = "mark_compacted", value_name = "NUMBER")]
+        bump_revision: Option<u64>,
+        /// Mark the bumped revision as compacted, so that watchers list again.
+        #[arg(long, requires = "bump_revision")]
+        mark_compacted: bool,
         /// The storage engine.
         #[arg(long, value_enum, default_value_t = Engine::Embedded)]
         engine: Engine,
@@ -56,12 +63,20 @@ enum Engine {
 /// Those of the snapshot and of the folder.
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let Part::Snapshot { command } = arguments.command;
-    let Snapshot::Restore { file, data_dir, skip_hash_check, engine } = command;
+    let Snapshot::Restore { file, data_dir, skip_hash_check, engine, bump_revision, .. } = command;
     let check = if skip_hash_check { SnapshotCheck::Skipped } else { SnapshotCheck::Required };
     let revision = match engine {
         Engine::Embedded => EmbeddedStore::restore(&data_dir, &file, check).await?,
         #[cfg(feature = "rocksdb")]
         Engine::Rocksdb => EmbeddedStore::restore_rocksdb(&data_dir, &file, check).await?,
+    };
+    let revision = match (bump_revision, engine) {
+        (None, _) => revision,
+        (Some(by), Engine::Embedded) => snapshot::bump_revision(&mut LogEngine::open(&data_dir)?, by)?,
+        #[cfg(feature = "rocksdb")]
+        (Some(by), Engine::Rocksdb) => {
+            snapshot::bump_revision(&mut kube_store::engine::RocksDbEngine::open(&data_dir)?, by)?
+        }
     };
     tracing::info!(revision, data_dir = %data_dir.display(), "restored the snapshot");
     Ok(())

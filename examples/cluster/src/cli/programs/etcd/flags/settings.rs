@@ -55,6 +55,7 @@ pub(crate) struct Settings {
     pub(crate) grpc_keepalive_interval: Duration,
     pub(crate) grpc_keepalive_timeout: Duration,
     pub(crate) socket_reuse_port: bool,
+    pub(crate) force_new_cluster: bool,
     /// Whether only their owner may open Unix sockets; no flag.
     pub(crate) private_sockets: bool,
     pub(crate) lease_checkpoints: bool,
@@ -99,6 +100,7 @@ impl Default for Settings {
             grpc_keepalive_interval: Duration::from_secs(7200),
             grpc_keepalive_timeout: Duration::from_secs(20),
             socket_reuse_port: false,
+            force_new_cluster: false,
             private_sockets: false,
             lease_checkpoints: false,
             extensive_metrics: false,

@@ -238,6 +238,12 @@ const FLAGS: &[Flag] = &[
         set!(initial_cluster_token = text),
     ),
     sets(
+        "force-new-cluster",
+        Kind::Bool,
+        "Remove all other members before starting, after a quorum is lost for good.",
+        set!(force_new_cluster = switch),
+    ),
+    sets(
         "max-request-bytes",
         Kind::Number,
         "The maximum request size in bytes [1572864].",
@@ -465,12 +471,6 @@ const FLAGS: &[Flag] = &[
     notes("experimental-distributed-tracing-service-name", Kind::Text, "etcd", NO_TRACING),
     notes("experimental-distributed-tracing-instance-id", Kind::Text, "", NO_TRACING),
     notes("experimental-distributed-tracing-sampling-rate", Kind::Number, "0", NO_TRACING),
-    refuses(
-        "force-new-cluster",
-        Kind::Bool,
-        "false",
-        "Forcing a new cluster is not supported: restore a snapshot.",
-    ),
     notes("unsafe-no-fsync", Kind::Bool, "false", "Writes are always synced."),
 ];
 

@@ -93,6 +93,7 @@ const SET: &[(&str, &str, Change)] = &[
     ("experimental-warning-apply-duration", "1s", |s| s.warning_apply_duration = Duration::from_secs(1)),
     ("grpc-keepalive-interval", "0s", |s| s.grpc_keepalive_interval = Duration::ZERO),
     ("grpc-keepalive-timeout", "1m", |s| s.grpc_keepalive_timeout = Duration::from_secs(60)),
+    ("force-new-cluster", "true", |s| s.force_new_cluster = true),
     ("socket-reuse-port", "true", |s| s.socket_reuse_port = true),
     ("experimental-enable-lease-checkpoint", "true", |s| s.lease_checkpoints = true),
     ("metrics", "extensive", |s| s.extensive_metrics = true),
@@ -231,7 +232,6 @@ fn what_has_no_effect_is_noted_and_what_would_mislead_is_refused() {
     }
     for given in [
         "--enable-v2",
-        "--force-new-cluster=true",
         "--discovery=http://a",
         "--proxy=on",
         "--auth-token=jwt",

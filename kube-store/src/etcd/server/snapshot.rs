@@ -1,0 +1,66 @@
+//! Snapshots in etcd's format, of stores that do not run. [`EmbeddedStore::restore`](crate::EmbeddedStore::restore) restores one.
+
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
+use std::path::Path;
+
+use sha2::{Digest, Sha256};
+use tokio::time::Instant;
+
+use super::history::{self, History};
+use super::restore::checked_length;
+use crate::driver::Driver;
+use crate::engine::{Batch, Engine, holds};
+use crate::mvcc::{Change, State};
+use crate::{Config, Error, Result, Revision, SnapshotCheck, Store};
+
+/// Writes what `engine` holds, a store that is alone or a Raft member's copy, into an empty file that is open for reading and
+/// writing. Returns the revision, and commits nothing to the engine.
+pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
+    let now = Instant::now();
+    let load = move || match holds(&engine, b"rs") {
+        true => {
+            Err(Error::Unavailable { reason: "the member was stopped while it received a snapshot".into() })
+        }
+        false => State::load_below(&engine, &State::PREFIXES, now),
+    };
+    let state = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
+    let store = Driver::start(state, Config::default());
+    let (history, leases) = (History::read(&store, None).await?, history::leases(&store).await?);
+    let (records, revision) = (store.records(Vec::new()).await?, history.revision);
+    let write = move || seal(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);
+    tokio::task::spawn_blocking(write).await.map_err(|_| Error::closed())?.map_err(Error::storage)?;
+    Ok(revision)
+}
+
+/// Appends the hash of a database to it.
+fn seal(mut file: File) -> io::Result<()> {
+    file.rewind()?;
+    let (mut hash, mut reader, mut buffer) = (Sha256::new(), BufReader::new(&file), vec![0; 1 << 16]);
+    while let read @ 1.. = reader.read(&mut buffer)? {
+        hash.update(buffer.get(..read).unwrap_or_default());
+    }
+    file.write_all(&hash.finalize())?;
+    file.sync_all()
+}
+
+/// Checks the hash at the end of a snapshot. Blocks.
+///
+/// # Errors
+/// [`Error::Corrupt`] if the file is truncated, damaged or no snapshot.
+pub fn verify(file: &Path) -> Result<()> {
+    checked_length(&mut File::open(file).map_err(Error::storage)?, SnapshotCheck::Required).map(drop)
+}
+
+/// Raises the revision of a restored store by `by` and marks all history as compacted, so that every watcher of the lost store has
+/// to list again instead of resuming in a history that is no longer its own. Returns the new revision. Blocks.
+#[doc(alias("bump-revision", "mark-compacted"))]
+pub fn bump_revision(engine: &mut dyn Engine, by: u64) -> Result<Revision> {
+    let head = State::load(engine, Instant::now())?.head();
+    let too_far = || Error::FutureRevision { requested: Revision::MAX, current: head };
+    let revision = head.checked_add_unsigned(by).filter(|to| *to < Revision::MAX / 2).ok_or_else(too_far)?;
+    let mut batch = Batch::default();
+    Change::Compact { revision }.encode(&mut batch);
+    engine.commit(&batch).map_err(Error::storage)?;
+    Ok(revision)
+}

@@ -1,0 +1,102 @@
+//! Lost quorums, and snapshots of stores that do not run.
+
+use std::fs::File;
+
+use futures::StreamExt;
+use kube_store::engine::{LogEngine, MemoryEngine};
+use kube_store::raft::{LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore, force_new_cluster};
+use kube_store::{Config, EmbeddedStore, Error, SnapshotCheck, Store, StoreExt, WatchRequest, snapshot};
+
+async fn open(network: &LocalNetwork, disk: &MemoryEngine, config: RaftConfig) -> RaftStore {
+    let id = config.id;
+    let member = RaftStore::open(disk.clone(), config, network.transport(id)).await.unwrap();
+    network.attach(id, member.inbox());
+    member
+}
+
+/// The disks of three members that stopped right after `color` was acknowledged.
+async fn stopped_group() -> [MemoryEngine; 3] {
+    let (network, disks) = (LocalNetwork::default(), [(); 3].map(|()| MemoryEngine::default()));
+    let mut members = Vec::new();
+    for (id, disk) in (1..).zip(&disks) {
+        members.push(open(&network, disk, RaftConfig::member(id, 3)).await);
+    }
+    members[0].put("color", "green").await.unwrap();
+    for member in members {
+        member.close().await;
+    }
+    disks
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_becomes_a_group_that_grows_again() {
+    let ([mut disk, ..], network) = (stopped_group().await, LocalNetwork::default());
+    let alone = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap_err();
+    assert!(alone.to_string().contains("--force-new-cluster"), "{alone}");
+    let removed: Vec<u64> = force_new_cluster(&mut disk).unwrap().iter().map(|member| member.id).collect();
+    assert_eq!(removed, [2, 3]);
+
+    let survivor = open(&network, &disk, RaftConfig::member(1, 3)).await;
+    assert_eq!(survivor.get("color").await.unwrap().unwrap().value, "green");
+    survivor.put("color", "red").await.unwrap();
+    assert!(survivor.change_members(vec![MemberChange::Add(MemberInfo::new(2))]).await.is_err());
+    let fourth = open(&network, &MemoryEngine::default(), RaftConfig::joining(4)).await;
+    survivor.change_members(vec![MemberChange::Add(MemberInfo::new(4))]).await.unwrap();
+    survivor.put("color", "blue").await.unwrap();
+    assert_eq!(fourth.get("color").await.unwrap().unwrap().value, "blue");
+}
+
+#[test]
+fn an_empty_disk_becomes_no_group() {
+    assert!(matches!(force_new_cluster(&mut MemoryEngine::default()), Err(Error::Unavailable { .. })));
+}
+
+#[tokio::test]
+async fn watchers_of_a_restored_store_have_to_list_again() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
+    let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));
+    let store = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap();
+    for (key, value) in [("gone", "1"), ("color", "green"), ("color", "red")] {
+        store.put(key, value).await.unwrap();
+    }
+    store.delete("gone").await.unwrap();
+    drop(store);
+    let saved = snapshot::save(disk, File::create_new(&file).unwrap()).await.unwrap();
+    snapshot::verify(&file).unwrap();
+    EmbeddedStore::restore(&restored, &file, SnapshotCheck::Required).await.unwrap();
+    let bumped = snapshot::bump_revision(&mut LogEngine::open(&restored).unwrap(), 1000).unwrap();
+    assert_eq!(bumped, saved + 1000);
+
+    for written in 1..=2 {
+        let store = EmbeddedStore::open(&restored, Config::default()).await.unwrap();
+        assert_eq!(store.get("color").await.unwrap().unwrap().value, "red");
+        assert_eq!(store.get("gone").await.unwrap(), None);
+        let resumed = store.watch(WatchRequest::prefix("color").from_revision(saved + 1)).await;
+        assert!(matches!(resumed, Err(Error::Compacted { .. })));
+        assert_eq!(store.put("more", "1").await.unwrap(), bumped + written);
+    }
+    File::options().write(true).open(&file).unwrap().set_len(4096 + 32).unwrap();
+    assert!(matches!(snapshot::verify(&file), Err(Error::Corrupt { .. })));
+}
+
+#[tokio::test]
+async fn a_snapshot_that_was_compacted_at_a_deletion_is_restored() {
+    for later_writes in [0, 1] {
+        let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
+        let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));
+        let store = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap();
+        store.put("gone", "1").await.unwrap();
+        store.delete("gone").await.unwrap();
+        store.compact(store.head().await.unwrap()).await.unwrap();
+        for _ in 0..later_writes {
+            store.put("color", "green").await.unwrap();
+        }
+        drop(store);
+        snapshot::save(disk, File::create_new(&file).unwrap()).await.unwrap();
+        let head = EmbeddedStore::restore(&restored, &file, SnapshotCheck::Required).await.unwrap();
+        let store = EmbeddedStore::open(&restored, Config::default()).await.unwrap();
+        let mut watch = store.watch(WatchRequest::prefix("next").from_revision(head)).await.unwrap();
+        assert_eq!(store.put("next", "1").await.unwrap(), head + 1);
+        assert_eq!(watch.next().await.unwrap().unwrap().events[0].kv.mod_revision, head + 1);
+    }
+}
