@@ -54,7 +54,7 @@ pub struct Builder {
     admission: Lineup,
     nodes: Option<Arc<dyn NodeConnector>>,
     apis: Vec<(String, String, InProcessService)>,
-    proxy_client: Option<Identity>,
+    proxy_client: (Option<Identity>, Option<Arc<crate::serve::IdentityFiles>>),
     headers: RequestHeaders,
     trust: Trust,
     audit: Option<(Policy, Arc<dyn AuditSink>)>,
@@ -78,7 +78,7 @@ impl Builder {
             admission: Lineup::default(),
             nodes: None,
             apis: Vec::new(),
-            proxy_client: None,
+            proxy_client: (None, None),
             headers: RequestHeaders::default(),
             trust: Trust::default(),
             audit: None,
@@ -199,7 +199,14 @@ impl Builder {
     /// permissions.
     #[must_use]
     pub fn proxy_client(mut self, identity: Identity) -> Self {
-        self.proxy_client = Some(identity);
+        self.proxy_client = (Some(identity), None);
+        self
+    }
+
+    /// [`Builder::proxy_client`] with a certificate that may be renewed while the server runs.
+    #[must_use]
+    pub fn proxy_client_files(mut self, files: Arc<crate::serve::IdentityFiles>) -> Self {
+        self.proxy_client = (None, Some(files));
         self
     }
 

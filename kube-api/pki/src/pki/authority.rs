@@ -10,11 +10,15 @@ use rcgen::{
 };
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::PkiError;
+use super::certificate::blocks;
+use super::{Certificate, PkiError, is_signed_by};
 
-/// How long an identity is valid, and how long before its end it is made anew. The authority is valid ten times as long.
-const VALID_DAYS: i64 = 365;
-const RENEW_DAYS: i64 = 30;
+/// How long an identity is valid, and how long before its end it is renewed.
+pub(super) const VALID_DAYS: i64 = 365;
+const RENEW_DAYS: i64 = 90;
+/// The same for a CA. It is renewed so early that no certificate outlives the copy of the CA that is handed out with it.
+pub(super) const CA_DAYS: i64 = 10 * VALID_DAYS;
+const CA_RENEW_DAYS: i64 = 2 * VALID_DAYS;
 
 /// A certificate with its private key, both PEM.
 #[derive(Clone)]
@@ -76,6 +80,11 @@ impl Subject {
         self
     }
 
+    /// Whom a certificate is for.
+    pub(super) fn of(cert_pem: &str) -> Option<Self> {
+        subject_of(&X509Certificate::from_der(&parse_pem(cert_pem)?).ok()?.1)
+    }
+
     pub(super) fn common_name(&self) -> &str {
         &self.common_name
     }
@@ -101,10 +110,7 @@ impl Authority {
     /// An authority over a key. One made again over the same key vouches for what the first one signed.
     pub(super) fn over(key_pem: &str, name: &str, now: Timestamp) -> Result<Self, PkiError> {
         let failed = |source| PkiError::Sign { name: name.into(), source };
-        let mut params = params(&Subject::new(name), now, VALID_DAYS * 10).map_err(failed)?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages =
-            vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let params = ca_params(name, now).map_err(failed)?;
         let key = KeyPair::from_pem(key_pem).map_err(failed)?;
         let cert_pem = params.self_signed(&key).map_err(failed)?.pem();
         Ok(Self { cert_pem, issuer: Some(Issuer::new(params, key)) })
@@ -121,6 +127,23 @@ impl Authority {
         Ok(Self { issuer, cert_pem })
     }
 
+    /// Extends a managed CA that expires soon, over the same key and name, so that all it signed stays valid. Returns whether it
+    /// did. The start of its validity stays: a clock that was wrong for a moment must not leave a CA of the future.
+    pub(super) fn renew(&mut self, now: Timestamp) -> Result<bool, PkiError> {
+        let is_due = |own: &Certificate| own.is_managed() && own.expires_within(CA_RENEW_DAYS, now);
+        let Some((own, issuer)) = Certificate::parse(&self.cert_pem).filter(is_due).zip(self.issuer.as_ref())
+        else {
+            return Ok(false);
+        };
+        let failed = |source| PkiError::Sign { name: own.subject.clone(), source };
+        let mut params = ca_params(&own.subject, now).map_err(failed)?;
+        params.not_before = midnight(own.not_before, 0);
+        params.serial_number = Some(now.as_second().unsigned_abs().into());
+        let renewed = params.self_signed(issuer.key()).map_err(failed)?.pem();
+        self.cert_pem = std::iter::once(renewed).chain(blocks(&self.cert_pem).into_iter().skip(1)).collect();
+        Ok(true)
+    }
+
     pub(super) fn cert_pem(&self) -> &str {
         &self.cert_pem
     }
@@ -133,16 +156,20 @@ impl Authority {
 
     /// Whether this authority signed `identity` for exactly this subject and it stays valid for a while.
     pub(super) fn vouches_for(&self, identity: &Identity, subject: &Subject, now: Timestamp) -> bool {
-        let parsed = parse_pem(&self.cert_pem).zip(parse_pem(&identity.cert_pem));
-        let Some((ca, leaf)) = parsed else { return false };
-        let (Ok((_, ca)), Ok((_, leaf))) = (X509Certificate::from_der(&ca), X509Certificate::from_der(&leaf))
-        else {
-            return false;
-        };
-        leaf.verify_signature(Some(ca.public_key())).is_ok()
-            && leaf.validity().not_after.timestamp() > now.as_second() + RENEW_DAYS * 86_400
-            && describes(&leaf, subject)
+        let is_current = |leaf: Certificate| leaf.not_before <= now && !leaf.expires_within(RENEW_DAYS, now);
+        is_signed_by(&identity.cert_pem, &self.cert_pem)
+            && (self.issuer.is_none() || Certificate::parse(&identity.cert_pem).is_some_and(is_current))
+            && Subject::of(&identity.cert_pem)
+                .is_some_and(|has| Subject { is_client: subject.is_client, ..has } == *subject)
     }
+}
+
+fn ca_params(name: &str, now: Timestamp) -> Result<CertificateParams, rcgen::Error> {
+    let mut params = params(&Subject::new(name), now, CA_DAYS)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages =
+        vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    Ok(params)
 }
 
 fn signed(issuer: &Issuer<'_, KeyPair>, subject: &Subject, now: Timestamp) -> Result<Identity, rcgen::Error> {
@@ -188,11 +215,11 @@ fn midnight(now: Timestamp, days: i64) -> time::OffsetDateTime {
     rcgen::date_time_ymd(date.year().into(), date.month().unsigned_abs(), date.day().unsigned_abs())
 }
 
-fn parse_pem(pem: &str) -> Option<Vec<u8>> {
+pub(super) fn parse_pem(pem: &str) -> Option<Vec<u8>> {
     x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok().map(|(_, pem)| pem.contents)
 }
 
-fn describes(leaf: &X509Certificate<'_>, subject: &Subject) -> bool {
+fn subject_of(leaf: &X509Certificate<'_>) -> Option<Subject> {
     let name = |mut names: Box<dyn Iterator<Item = _> + '_>| {
         names
             .next()
@@ -213,8 +240,6 @@ fn describes(leaf: &X509Certificate<'_>, subject: &Subject) -> bool {
             _ => {}
         }
     }
-    common_name.as_ref() == Some(&subject.common_name)
-        && organization == subject.organization
-        && dns == subject.dns
-        && ips == subject.ips
+    let is_client = leaf.extended_key_usage().ok().flatten().is_some_and(|usage| usage.value.client_auth);
+    Some(Subject { common_name: common_name?, organization, dns, ips, is_client })
 }

@@ -17,23 +17,28 @@ pub(super) fn make_dir(dir: &Path) -> Result<(), PkiError> {
 /// The file's text, or `None` if there is no such file.
 pub(super) fn read(path: &Path) -> Result<Option<String>, PkiError> {
     match fs::read_to_string(path) {
-        Ok(text) => Ok(Some(text)),
+        Ok(text) => Ok(Some(text.trim_start_matches('\u{feff}').to_owned())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(at(path)(error)),
     }
 }
 
-/// `NAME.crt` and `NAME.key`, if both exist.
-pub(super) fn read_pair(dir: &Path, name: &str) -> Result<Option<Identity>, PkiError> {
-    let cert_pem = read(&dir.join(format!("{name}.crt")))?;
-    let key_pem = read(&dir.join(format!("{name}.key")))?;
-    Ok(cert_pem.zip(key_pem).map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem }))
+/// Keeps other writers out of `dir` while the file is open: a command may change what a running cluster renews.
+pub(super) fn lock(dir: &Path) -> Result<fs::File, PkiError> {
+    fs::File::open(dir).and_then(|folder| folder.lock().map(|()| folder)).map_err(at(dir))
 }
 
-/// Writes the key first: a certificate without its key would look complete to nobody, the other way round it might.
+pub(super) fn remove(path: &Path) -> Result<(), PkiError> {
+    fs::remove_file(path)
+        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(at(path)(error)) })
+}
+
+/// A crash leaves no certificate, which is then issued again, rather than one beside another one's key.
 pub(super) fn write_pair(dir: &Path, name: &str, identity: &Identity) -> Result<(), PkiError> {
+    let certificate = dir.join(format!("{name}.crt"));
+    remove(&certificate)?;
     write_secret(&dir.join(format!("{name}.key")), &identity.key_pem)?;
-    write_public(&dir.join(format!("{name}.crt")), &identity.cert_pem)
+    write_public(&certificate, &identity.cert_pem)
 }
 
 pub(super) fn write_public(path: &Path, text: &str) -> Result<(), PkiError> {

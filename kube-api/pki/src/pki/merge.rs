@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::Identity;
+use super::certificate::public_keys;
 
 /// Why a text takes no further cluster.
 #[derive(Debug, thiserror::Error)]
@@ -51,14 +52,56 @@ pub fn merge_kubeconfig(
     identity: &Identity,
     user: &str,
 ) -> Result<String, KubeconfigError> {
-    let mut config = match existing.trim() {
-        "" => Config::default(),
-        text => serde_saphyr::from_str(text).map_err(|error| KubeconfigError(error.into()))?,
+    serde_saphyr::to_string(&merged(parse(existing)?, server, ca_pem, identity, user))
+        .map_err(|error| KubeconfigError(error.into()))
+}
+
+/// Updates the CA and the credentials that [`merge_kubeconfig`] put into a kubeconfig, and leaves its current context alone.
+/// Returns `None` if they are up to date.
+///
+/// # Errors
+/// [`KubeconfigError`] for a text that is something else.
+pub fn renew_kubeconfig(
+    existing: &str,
+    server: &str,
+    ca_pem: &str,
+    identity: &Identity,
+    user: &str,
+) -> Result<Option<String>, KubeconfigError> {
+    let before = parse(existing)?;
+    let has = |entries: &Option<Vec<Entry>>, kind, field, pem: &str| {
+        entries.iter().flatten().any(|entry| entry.text(kind, field) == STANDARD.encode(pem))
     };
+    if has(&before.clusters, "cluster", "certificate-authority-data", ca_pem)
+        && has(&before.users, "user", "client-certificate-data", &identity.cert_pem)
+    {
+        return Ok(None);
+    }
+    let current = before.current_context.clone();
+    let mut config = merged(before, server, ca_pem, identity, user);
+    config.current_context = current.or(config.current_context);
+    serde_saphyr::to_string(&config).map(Some).map_err(|error| KubeconfigError(error.into()))
+}
+
+fn parse(existing: &str) -> Result<Config, KubeconfigError> {
+    match existing.trim() {
+        "" => Ok(Config::default()),
+        text => serde_saphyr::from_str(text).map_err(|error| KubeconfigError(error.into())),
+    }
+}
+
+/// Whether a cluster's entry trusts one of these CAs. A CA that was renewed has the same key.
+fn shares_a_ca(entry: &Entry, ca_pem: &str) -> bool {
+    let known = STANDARD.decode(entry.text("cluster", "certificate-authority-data")).unwrap_or_default();
+    let (known, ours) = (String::from_utf8_lossy(&known), public_keys(ca_pem));
+    known == ca_pem || public_keys(&known).iter().any(|key| ours.contains(key))
+}
+
+fn merged(mut config: Config, server: &str, ca_pem: &str, identity: &Identity, user: &str) -> Config {
     let authority = STANDARD.encode(ca_pem);
     let (clusters, users) = (config.clusters.get_or_insert_default(), config.users.get_or_insert_default());
     let contexts = config.contexts.get_or_insert_default();
-    let same = clusters.iter().find(|entry| entry.text("cluster", "certificate-authority-data") == authority);
+    let same = clusters.iter().find(|entry| shares_a_ca(entry, ca_pem));
     let cluster = same.map_or_else(|| free("kubernetes", clusters), |entry| entry.name.clone());
     let ours = |entry: &&Entry| {
         entry.text("context", "cluster") == cluster && is_free_for(entry.text("context", "user"), user)
@@ -74,7 +117,7 @@ pub fn merge_kubeconfig(
     for (field, value) in [("apiVersion", "v1"), ("kind", "Config")] {
         config.rest.entry(field).or_insert_with(|| value.into());
     }
-    serde_saphyr::to_string(&config).map_err(|error| KubeconfigError(error.into()))
+    config
 }
 
 /// The name, or the first with a number that nobody has.

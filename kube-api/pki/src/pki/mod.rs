@@ -1,8 +1,11 @@
 //! A cluster's PKI: one CA, the certificates it signs, the service account signing key, and kubeconfigs.
 //!
 //! Everything is kept in one directory under `kubeadm`'s file names (`ca.crt`, `ca.key`, `sa.key`, `apiserver.crt`, …),
-//! so that separate processes find the same identities. Whatever is missing or about to expire is regenerated, except
-//! the CA, since clients that trust the old one would not trust a new one. Without `ca.key` (kept elsewhere, or lost)
+//! so that separate processes find the same identities. A certificate that is missing, expires within 90 days or no longer
+//! fits its names is issued again, and the CA is extended over the same key two years before its end. A certificate that somebody else
+//! put there is used as it is, and never replaced. [`Rotation`] replaces the keys of the CA and of service accounts.
+//!
+//! Without `ca.key` (kept elsewhere, or lost)
 //! existing identities keep working, and only signing a new one fails. Keys are ECDSA P-256, readable only by their
 //! owner, and written atomically.
 //!
@@ -20,9 +23,11 @@
 //! ```
 
 mod authority;
+mod certificate;
 mod files;
 mod kubeconfig;
 mod merge;
+mod rotation;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -31,8 +36,10 @@ use jiff::Timestamp;
 
 use authority::Authority;
 pub use authority::{Identity, Subject};
+pub use certificate::{Certificate, is_signed_by};
 pub use kubeconfig::kubeconfig;
-pub use merge::{KubeconfigError, merge_kubeconfig};
+pub use merge::{KubeconfigError, merge_kubeconfig, renew_kubeconfig};
+pub use rotation::{Rotation, RotationStep};
 
 /// Why an identity could not be had.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +80,15 @@ pub enum PkiError {
         /// What the library said.
         source: rcgen::Error,
     },
+    /// A step of a [`Rotation`] does not fit the state of the files; nothing was changed.
+    #[error("{path} {why}")]
+    #[non_exhaustive]
+    Rotation {
+        /// The file.
+        path: PathBuf,
+        /// What is in the way.
+        why: &'static str,
+    },
 }
 
 /// The authority's common name.
@@ -95,6 +111,7 @@ impl Pki {
     pub fn open(dir: impl Into<PathBuf>, now: Timestamp) -> Result<Self, PkiError> {
         let dir = dir.into();
         files::make_dir(&dir)?;
+        let _lock = files::lock(&dir)?;
         let authority = authority(&dir, now)?;
         let service_account_key = match files::read(&dir.join("sa.key"))? {
             Some(key) => key,
@@ -112,12 +129,12 @@ impl Pki {
         &self.dir
     }
 
-    /// The CA's certificate, PEM.
+    /// The CA's certificate, PEM. During a [`Rotation`] another trusted CA follows the one that signs.
     pub fn ca_pem(&self) -> &str {
         self.authority.cert_pem()
     }
 
-    /// The private key that signs service account tokens: P-256, PKCS#8, PEM.
+    /// The private key that signs service account tokens: P-256, PKCS#8, PEM. During a [`Rotation`] another trusted key follows it.
     pub fn service_account_key(&self) -> &str {
         &self.service_account_key
     }
@@ -144,12 +161,50 @@ impl Pki {
         self.identity(name, &Subject::new(common_name).serving(dns, ips))
     }
 
+    /// Issues `NAME.crt` again, for the same subject and with a new key. Returns false, and changes nothing, if there is no such
+    /// certificate or it is not [managed](Certificate::is_managed).
+    ///
+    /// # Errors
+    /// [`PkiError`], naming the file or the subject.
+    pub fn reissue(&self, name: &str) -> Result<bool, PkiError> {
+        let _lock = files::lock(&self.dir)?;
+        self.managed(name)?.map_or(Ok(false), |subject| self.issue(name, &subject).map(|_| true))
+    }
+
+    /// [`Pki::reissue`] only if `NAME.crt` expires soon, is not valid yet, or is not of the CA that signs now.
+    ///
+    /// # Errors
+    /// [`PkiError`], naming the file or the subject.
+    pub fn renew(&self, name: &str) -> Result<(), PkiError> {
+        self.managed(name)?.map_or(Ok(()), |subject| self.identity(name, &subject).map(drop))
+    }
+
+    /// The subject of `NAME.crt`, if that is ours to replace.
+    fn managed(&self, name: &str) -> Result<Option<Subject>, PkiError> {
+        let is_ours =
+            |pem: &String| Certificate::parse(pem).is_some_and(|found| found.is_managed() && !found.is_ca);
+        Ok(files::read(&self.dir.join(format!("{name}.crt")))?
+            .filter(is_ours)
+            .and_then(|pem| Subject::of(&pem)))
+    }
+
     fn identity(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
-        if let Some(identity) = files::read_pair(&self.dir, name)?
-            && self.authority.vouches_for(&identity, subject, self.now)
-        {
-            return Ok(identity);
+        let _lock = files::lock(&self.dir)?;
+        let [cert, key] = ["crt", "key"].map(|ending| self.dir.join(format!("{name}.{ending}")));
+        let Some(cert_pem) = files::read(&cert)? else { return self.issue(name, subject) };
+        let found = Certificate::parse(&cert_pem)
+            .ok_or(PkiError::Malformed { path: cert, wanted: "a certificate" })?;
+        match (files::read(&key)?.map(|key_pem| Identity { cert_pem, key_pem }), found.is_managed()) {
+            (Some(identity), false) => Ok(identity),
+            (None, false) => Err(PkiError::File { path: key, source: std::io::ErrorKind::NotFound.into() }),
+            (Some(identity), true) if self.authority.vouches_for(&identity, subject, self.now) => {
+                Ok(identity)
+            }
+            (_, true) => self.issue(name, subject),
         }
+    }
+
+    fn issue(&self, name: &str, subject: &Subject) -> Result<Identity, PkiError> {
         let no_key = || PkiError::NoKey { path: self.dir.join("ca.key"), name: subject.common_name().into() };
         let identity = self.authority.sign(subject, self.now).ok_or_else(no_key)??;
         files::write_pair(&self.dir, name, &identity)?;
@@ -161,7 +216,11 @@ impl Pki {
 fn authority(dir: &Path, now: Timestamp) -> Result<Authority, PkiError> {
     let (cert, key) = (dir.join("ca.crt"), dir.join("ca.key"));
     if let Some(cert_pem) = files::read(&cert)? {
-        return Authority::load(&cert, cert_pem, files::read(&key)?);
+        let mut authority = Authority::load(&cert, cert_pem, files::read(&key)?)?;
+        if authority.renew(now)? {
+            files::write_public(&cert, authority.cert_pem())?;
+        }
+        return Ok(authority);
     }
     let key_pem = match files::read(&key)? {
         Some(key_pem) => key_pem,

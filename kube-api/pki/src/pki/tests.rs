@@ -88,6 +88,8 @@ fn a_lost_authority_certificate_is_made_again_over_its_key() {
     assert_eq!(reopened(dir.path(), now()).client("admin", &subject).unwrap().cert_pem, admin.cert_pem);
 }
 
+mod renewal;
+
 mod kubeconfigs {
     use kube::config::Kubeconfig;
 

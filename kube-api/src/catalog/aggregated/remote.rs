@@ -25,6 +25,7 @@ use super::tls;
 use crate::catalog::Reader;
 use crate::net::node::{NodeAddress, NodeBody, NodeConnector, NodeError, carry, reachable};
 use crate::net::outbound::locate;
+use crate::net::serve::IdentityFiles;
 
 /// Connections that are kept for later, and for how long.
 const MAX_IDLE: usize = 32;
@@ -43,6 +44,8 @@ pub(crate) struct Way {
     pub(crate) connector: Arc<dyn NodeConnector>,
     /// What this server shows, so that it is believed who asks.
     pub(crate) identity: Option<Identity>,
+    /// The same where it may be renewed; it counts more.
+    pub(crate) files: Option<Arc<IdentityFiles>>,
 }
 
 /// The Service.
@@ -81,6 +84,10 @@ impl Remote {
     /// The one that an `APIService` names.
     pub(crate) fn new(spec: &Value, way: Arc<Way>) -> Self {
         let tls = tls::config(spec, way.identity.as_ref());
+        let tls = match &way.files {
+            Some(files) => tls.map(|tls| files.presented_by(Arc::unwrap_or_clone(tls))),
+            None => tls,
+        };
         Self { reference: Reference::new(spec), tls, way, idle: Arc::default() }
     }
 

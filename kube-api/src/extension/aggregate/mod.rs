@@ -53,7 +53,7 @@ const KINDS: &[KindName] = &[(GROUP, PLURAL)];
 pub(crate) async fn start(
     registry: &Arc<Registry>,
     connector: Option<Arc<dyn NodeConnector>>,
-    identity: Option<Identity>,
+    (identity, files): (Option<Identity>, Option<Arc<crate::net::serve::IdentityFiles>>),
 ) -> Result<()> {
     if registry.kind(GROUP, "v1", PLURAL).is_err() {
         return Ok(());
@@ -61,7 +61,7 @@ pub(crate) async fn start(
     let known = registry.fresh_view(KINDS, Registered::all).await?;
     let connector = connector.unwrap_or_else(|| Arc::new(Direct));
     let mut routes = Routes::new(
-        Way { reader: Arc::downgrade(&registry.reader), connector, identity },
+        Way { reader: Arc::downgrade(&registry.reader), connector, identity, files },
         Arc::downgrade(registry),
     );
     routes.serve(registry, &known.get());

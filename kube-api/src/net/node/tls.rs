@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio::net::TcpStream;
 
 use super::{Connection, Direct, NodeAddress, NodeConnector};
-use crate::net::serve::TlsError;
+use crate::net::serve::{IdentityFiles, TlsError};
 
 /// How long an agent may take to accept a connection and prove who it is.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,8 +29,12 @@ impl TlsConnector {
         let pem = |what| move |_| TlsError::Pem { what };
         let mismatch = |error: rustls::Error| TlsError::Mismatch(error.into());
         let mut roots = rustls::RootCertStore::empty();
-        let ca = CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(pem("the kubelet CA"))?;
-        roots.add(ca).map_err(mismatch)?;
+        for ca in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
+            roots.add(ca.map_err(pem("the kubelet CA"))?).map_err(mismatch)?;
+        }
+        if roots.is_empty() {
+            return Err(TlsError::Pem { what: "the kubelet CA" });
+        }
         let cert = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes())
             .map_err(pem("the client certificate"))?;
         let key =
@@ -43,6 +47,12 @@ impl TlsConnector {
                 })
                 .map_err(mismatch)?;
         Ok(Self { tls: Arc::new(config).into() })
+    }
+
+    /// Presents the certificate in `files` instead, which may be renewed while the connector is in use.
+    #[must_use]
+    pub fn following(self, files: &Arc<IdentityFiles>) -> Self {
+        Self { tls: files.presented_by(rustls::ClientConfig::clone(self.tls.config())).into() }
     }
 }
 

@@ -35,8 +35,9 @@ type Listeners = (watch::Sender<Arc<rustls::ServerConfig>>, watch::Sender<Arc<st
 /// What the files come to.
 type Served = (Arc<rustls::ServerConfig>, Option<FrontProxies>);
 
-fn read(path: &Path) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
+pub(super) fn read(path: &Path) -> Result<String, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 fn authority([_, _, client_ca, _]: &Texts) -> Arc<str> {

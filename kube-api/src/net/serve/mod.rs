@@ -18,6 +18,7 @@ mod files;
 mod flight;
 mod front_proxy;
 mod gather;
+mod identity_files;
 mod pace;
 mod seats;
 mod tls;
@@ -46,6 +47,7 @@ pub use config::ServeConfig;
 pub use exposition::{METRICS_CONTENT_TYPE, metrics_text};
 pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;
+pub use identity_files::IdentityFiles;
 pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
 
 use connection::Server;

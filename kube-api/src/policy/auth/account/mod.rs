@@ -55,6 +55,9 @@ impl Tokens {
         for pem in &settings.keys {
             keys.extend(PublicKey::all(pem).map_err(Error::internal)?);
         }
+        // During a rotation, the keys that follow the signing one in its text are trusted too.
+        let beside = key.and_then(|pem| PublicKey::all(pem).ok()).unwrap_or_default().into_iter().skip(1);
+        keys.extend(beside.filter(|other| !keys.contains(other)).collect::<Vec<_>>());
         let own = signer.as_ref().map(Signer::public).filter(|own| !keys.contains(own)).cloned();
         keys.extend(own);
         let issuers = [std::slice::from_ref(&config.issuer), &settings.issuers].concat();

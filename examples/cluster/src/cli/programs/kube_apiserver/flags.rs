@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use kube_api::auth::RequestHeaders;
 use kube_api::node::TlsConnector;
 use kube_api::pki::{Identity, Pki};
-use kube_api::serve::{ServeConfig, TlsFiles};
+use kube_api::serve::{IdentityFiles, ServeConfig, TlsFiles};
 use kube_api::{Builder, Config};
 use kube_store::{MemoryStore, Store};
 
@@ -265,7 +265,7 @@ impl Flags {
         if let Some((cert, key)) =
             self.proxy_client_cert_file.as_ref().zip(self.proxy_client_key_file.as_ref())
         {
-            builder = builder.proxy_client(Identity { cert_pem: read(cert)?, key_pem: read(key)? });
+            builder = builder.proxy_client_files(IdentityFiles::open(cert, key)?);
         }
         Ok(builder)
     }
@@ -277,7 +277,8 @@ impl Flags {
             return Ok(None);
         };
         let ca = read(self.kubelet_certificate_authority.as_ref().unwrap_or(&self.client_ca_file))?;
-        Ok(Some(TlsConnector::new(&Identity { cert_pem: read(cert)?, key_pem: read(key)? }, &ca)?))
+        let connector = TlsConnector::new(&Identity { cert_pem: read(cert)?, key_pem: read(key)? }, &ca)?;
+        Ok(Some(connector.following(&IdentityFiles::open(cert, key)?)))
     }
 }
 
