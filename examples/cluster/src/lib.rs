@@ -34,6 +34,8 @@
 //! | `testing` (default) | [`TestCluster`] |
 //! | `v1_35` (default) | selects that version of `k8s-openapi`; turn it off to select another |
 //! | `embedded` | the embedded container runtime |
+//! | `backup` | module `backup`: backup files, their retention, and restore |
+//! | `s3` | copies of backups in an S3 bucket |
 //! | `cli` | the programs `cluster`, `kubelet` and the others, with join, HA and static pods |
 //!
 //! # Rules
@@ -45,7 +47,10 @@
 //! - There is no cluster DNS, ingress, network policy enforcement or metrics server unless you run their crates with a client of the cluster.
 //! - Service account tokens need a key ([`kube_api::Config::service_account_key`]), and CSRs a signer ([`Builder::controller_manager`]).
 
+#[cfg(feature = "backup")]
+pub mod backup;
 mod builder;
+pub mod certificates;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod clients;

@@ -1,0 +1,94 @@
+//! Encryption with age, to public keys: a machine that writes backups cannot read them.
+#![expect(deprecated, reason = "`age-keygen` still makes X25519 keys by default")]
+
+use std::fmt;
+use std::io::{BufRead, Read, Write};
+use std::path::Path;
+use std::str::FromStr;
+
+use age::stream::StreamWriter;
+use age::{Decryptor, Encryptor, IdentityFile, pq, x25519};
+use serde::{Deserialize, Serialize};
+
+use super::{Error, Result};
+
+pub(super) type Identity = Box<dyn age::Identity + Send + Sync>;
+
+/// How an encrypted file begins.
+pub(super) const MAGIC: &[u8] = b"age-encryption.org/";
+
+/// An age public key, as `age-keygen` prints it: `age1…`, or the post-quantum `age1pq1…`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Recipient(String);
+
+impl Recipient {
+    fn is_post_quantum(&self) -> bool {
+        self.0.starts_with("age1pq1")
+    }
+
+    fn key(&self) -> Result<Box<dyn age::Recipient>> {
+        let key: Option<Box<dyn age::Recipient>> = match self.is_post_quantum() {
+            true => self.0.parse::<pq::Recipient>().ok().map(|key| Box::new(key) as _),
+            false => self.0.parse::<x25519::Recipient>().ok().map(|key| Box::new(key) as _),
+        };
+        key.ok_or_else(|| Error::Key("expected an age public key (age1...), as age-keygen prints it".into()))
+    }
+}
+
+impl FromStr for Recipient {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let recipient = Self(text.trim().to_owned());
+        recipient.key().map(|_| recipient)
+    }
+}
+
+impl fmt::Display for Recipient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Encrypts to `recipients` and to one more key, which lives only until the file has been read back with it.
+pub(super) fn encrypt<W: Write>(out: W, recipients: &[Recipient]) -> Result<(StreamWriter<W>, Identity)> {
+    let mut keys = recipients.iter().map(Recipient::key).collect::<Result<Vec<_>>>()?;
+    let own: Identity = if recipients.iter().any(Recipient::is_post_quantum) {
+        let own = pq::Identity::generate();
+        keys.push(Box::new(own.to_public()));
+        Box::new(own)
+    } else {
+        let own = x25519::Identity::generate();
+        keys.push(Box::new(own.to_public()));
+        Box::new(own)
+    };
+    let failed = |error: &dyn fmt::Display| Error::Key(format!("failed to encrypt: {error}"));
+    let encryptor =
+        Encryptor::with_recipients(keys.iter().map(|key| &**key)).map_err(|error| failed(&error))?;
+    Ok((encryptor.wrap_output(out).map_err(|error| failed(&error))?, own))
+}
+
+pub(super) fn decrypt<R: BufRead>(
+    input: R,
+    path: &Path,
+    identities: &[Identity],
+) -> Result<impl Read + use<R>> {
+    let damaged = |error| Error::refused(path, format!("is truncated or damaged: {error}"));
+    let decryptor = Decryptor::new_buffered(input).map_err(damaged)?;
+    decryptor.decrypt(identities.iter().map(|identity| &**identity as _)).map_err(|error| match error {
+        age::DecryptError::NoMatchingKeys => Error::Key(format!(
+            "{} is encrypted, and needs the identity of one of its recipients",
+            path.display()
+        )),
+        error => damaged(error),
+    })
+}
+
+/// The private keys in a file that `age-keygen` wrote.
+pub(super) fn identities(file: &Path) -> Result<Vec<Identity>> {
+    let text = std::fs::read_to_string(file).map_err(Error::at(file))?;
+    let read =
+        IdentityFile::from_buffer(text.trim_start_matches('\u{feff}').as_bytes()).map_err(Error::at(file))?;
+    read.into_identities().map_err(|error| Error::Key(format!("{}: {error}", file.display())))
+}

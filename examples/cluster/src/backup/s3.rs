@@ -1,0 +1,214 @@
+//! Backups in an S3 bucket.
+
+use std::path::Path;
+use std::time::Duration;
+
+use http::{Method, Request, Response};
+use http_body_util::{BodyExt, Limited};
+use kube::Client;
+use kube::client::Body;
+use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
+use rusty_s3::{Credentials, S3Action, UrlStyle};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+
+use super::{Error, Name, Result};
+
+/// Bytes of an upload that are in memory at once.
+const PART: u64 = 8 << 20;
+/// How long a request may take, and how long its signature is valid.
+const PATIENCE: Duration = Duration::from_secs(300);
+const LARGEST_ANSWER: usize = 4 << 20;
+
+/// A folder of backups in a bucket.
+#[derive(Clone)]
+pub struct Bucket {
+    http: Client,
+    bucket: rusty_s3::Bucket,
+    /// Empty, or with a final slash.
+    prefix: String,
+    credentials: Credentials,
+}
+
+impl std::fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Bucket").field("url", &self.bucket.base_url().as_str()).finish_non_exhaustive()
+    }
+}
+
+fn failed(error: impl std::error::Error) -> Error {
+    let causes = std::iter::successors(error.source(), |cause| cause.source());
+    Error::Bucket(causes.last().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}")))
+}
+
+impl Bucket {
+    /// The folder at `http[s]://HOST/BUCKET[/PREFIX]`. `connect` makes the HTTP client for `http[s]://HOST`, and so decides about
+    /// CAs and proxies; `keys` are the access key ID, the secret access key and a session token.
+    ///
+    /// # Errors
+    /// [`Error::Bucket`] for another kind of URL.
+    pub fn new(
+        url: &str,
+        region: &str,
+        keys: (String, String, Option<String>),
+        connect: impl FnOnce(kube::Config) -> kube::Result<Client>,
+    ) -> Result<Self> {
+        let wrong = || Error::Bucket(format!("{url}: expected https://HOST/BUCKET[/PREFIX]"));
+        let uri: http::Uri = url.parse().map_err(|_| wrong())?;
+        let endpoint =
+            format!("{}://{}", uri.scheme().ok_or_else(wrong)?, uri.authority().ok_or_else(wrong)?);
+        let mut path = uri.path().split('/').filter(|part| !part.is_empty());
+        let name = path.next().ok_or_else(wrong)?.to_owned();
+        let bucket = rusty_s3::Bucket::new(
+            endpoint.parse().map_err(|_| wrong())?,
+            UrlStyle::Path,
+            name,
+            region.to_owned(),
+        );
+        let bucket = bucket.map_err(|_| wrong())?;
+        // As it is signed: without a default port.
+        let origin = bucket.base_url().origin().ascii_serialization();
+        let http = connect(kube::Config::new(origin.parse().map_err(failed)?)).map_err(failed)?;
+        let credentials = match keys {
+            (key, secret, Some(token)) => Credentials::new_with_token(key, secret, token),
+            (key, secret, None) => Credentials::new(key, secret),
+        };
+        Ok(Self { http, bucket, prefix: path.map(|part| format!("{part}/")).collect(), credentials })
+    }
+
+    /// Uploads a file. The object appears whole or not at all.
+    ///
+    /// # Errors
+    /// [`Error::Bucket`] or [`Error::Io`].
+    pub async fn put(&self, name: &Name, file: &Path) -> Result<()> {
+        let (key, credentials) = (self.key(name), Some(&self.credentials));
+        let begun = self
+            .text(Method::POST, &self.bucket.create_multipart_upload(credentials, &key), Vec::new())
+            .await?;
+        let upload = CreateMultipartUpload::parse_response(&begun).map_err(failed)?;
+        let sent = self.put_parts(&key, upload.upload_id(), file).await;
+        if sent.is_err() {
+            // The first error says more than this one's.
+            let abort = self.bucket.abort_multipart_upload(credentials, &key, upload.upload_id());
+            let _ = self.send(Method::DELETE, &abort, Vec::new()).await;
+        }
+        sent
+    }
+
+    /// Downloads a backup into a file that exists.
+    ///
+    /// # Errors
+    /// [`Error::Bucket`] or [`Error::Io`].
+    pub async fn get(&self, name: &Name, file: &Path) -> Result<()> {
+        let (key, unwritten) = (self.key(name), Error::at(file));
+        let mut body = self
+            .send(Method::GET, &self.bucket.get_object(Some(&self.credentials), &key), Vec::new())
+            .await?
+            .into_body();
+        let mut out =
+            tokio::fs::File::options().write(true).truncate(true).open(file).await.map_err(unwritten)?;
+        while let Some(frame) = timeout(PATIENCE, body.frame()).await.map_err(failed)? {
+            out.write_all(&frame.map_err(failed)?.into_data().unwrap_or_default())
+                .await
+                .map_err(unwritten)?;
+        }
+        out.flush().await.map_err(unwritten)
+    }
+
+    /// The backups in the folder, the oldest first.
+    ///
+    /// # Errors
+    /// [`Error::Bucket`].
+    pub async fn list(&self) -> Result<Vec<Name>> {
+        let (mut names, mut next) = (Vec::new(), None::<String>);
+        loop {
+            let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
+            list.with_prefix(self.prefix.clone());
+            next.into_iter().for_each(|token| list.with_continuation_token(token));
+            let page = ListObjectsV2::parse_response(&self.text(Method::GET, &list, Vec::new()).await?)
+                .map_err(failed)?;
+            let name = |key: &str| key.rsplit('/').next()?.parse().ok().filter(|name| self.key(name) == key);
+            names.extend(page.contents.iter().filter_map(|object| name(&object.key)));
+            next = page.next_continuation_token;
+            if next.is_none() {
+                names.sort();
+                return Ok(names);
+            }
+        }
+    }
+
+    /// Deletes a backup, if it is there.
+    ///
+    /// # Errors
+    /// [`Error::Bucket`].
+    pub async fn delete(&self, name: &Name) -> Result<()> {
+        let key = self.key(name);
+        self.send(Method::DELETE, &self.bucket.delete_object(Some(&self.credentials), &key), Vec::new())
+            .await
+            .map(drop)
+    }
+
+    fn key(&self, name: &Name) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    async fn put_parts(&self, key: &str, upload: &str, path: &Path) -> Result<()> {
+        let (credentials, mut etags) = (Some(&self.credentials), Vec::new());
+        let mut file = tokio::fs::File::open(path).await.map_err(Error::at(path))?;
+        for number in 1..=u16::MAX {
+            let mut part = Vec::new();
+            if (&mut file).take(PART).read_to_end(&mut part).await.map_err(Error::at(path))? == 0 {
+                break;
+            }
+            let answer = self
+                .send(Method::PUT, &self.bucket.upload_part(credentials, key, number, upload), part)
+                .await?;
+            let etag = answer.headers().get(http::header::ETAG).and_then(|etag| etag.to_str().ok());
+            etags.push(etag.ok_or_else(|| Error::Bucket("the answer has no ETag".into()))?.to_owned());
+        }
+        let complete =
+            self.bucket.complete_multipart_upload(credentials, key, upload, etags.iter().map(String::as_str));
+        let answer = self.text(Method::POST, &complete, complete.clone().body().into_bytes()).await?;
+        // This request may fail after it has answered 200.
+        if answer.contains("<Error>") { Err(Error::Bucket(message(&answer).to_owned())) } else { Ok(()) }
+    }
+
+    async fn text<'a>(&self, method: Method, action: &impl S3Action<'a>, body: Vec<u8>) -> Result<String> {
+        read(self.send(method, action, body).await?).await
+    }
+
+    async fn send<'a>(
+        &self,
+        method: Method,
+        action: &impl S3Action<'a>,
+        body: Vec<u8>,
+    ) -> Result<Response<Body>> {
+        let url = action.sign(PATIENCE);
+        let request = Request::builder().method(method).uri(format!(
+            "{}?{}",
+            url.path(),
+            url.query().unwrap_or_default()
+        ));
+        let request =
+            request.header(http::header::CONTENT_LENGTH, body.len()).body(body.into()).map_err(failed)?;
+        let answer = timeout(PATIENCE, self.http.send(request)).await.map_err(failed)?.map_err(failed)?;
+        match answer.status() {
+            status if status.is_success() => Ok(answer),
+            status => Err(Error::Bucket(format!("{status}: {}", message(&read(answer).await?)))),
+        }
+    }
+}
+
+async fn read(answer: Response<Body>) -> Result<String> {
+    let body = timeout(PATIENCE, Limited::new(answer.into_body(), LARGEST_ANSWER).collect())
+        .await
+        .map_err(failed)?;
+    Ok(String::from_utf8_lossy(&body.map_err(|error| failed(&*error))?.to_bytes()).into_owned())
+}
+
+/// What an error document says.
+fn message(xml: &str) -> &str {
+    xml.split_once("<Message>")
+        .and_then(|(_, rest)| rest.split_once("</Message>"))
+        .map_or("no message", |(text, _)| text)
+}
