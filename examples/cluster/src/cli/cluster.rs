@@ -17,6 +17,7 @@ mod ingress;
 mod join;
 mod kubelet_flags;
 mod lifecycle;
+mod maintenance;
 mod mesh;
 mod metrics;
 mod node;
@@ -47,6 +48,7 @@ pub use families::SecondFamily;
 pub use flags::{Flags, Runtime, Store};
 pub use kubelet_flags::KubeletFlags;
 use lifecycle::Parts;
+pub use maintenance::MaintenanceFlags;
 pub use ranges::TypedRanges;
 
 /// Runs the program `cluster`. Call it first in `main`: the process may have been started as the supervisor of a pod.
@@ -86,7 +88,7 @@ pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failur
         return clean::clean(&flags).await;
     }
     let flags = group::seated(flags)?;
-    store::check(&flags)?;
+    maintenance::prepare(&flags).await?;
     let start = async |parts: &mut Parts, progress: &mut Progress| start(&flags, parts, progress).await;
     lifecycle::live(shutdown, start, |flags| format!("stopping{}", summary::what_stays(flags))).await
 }

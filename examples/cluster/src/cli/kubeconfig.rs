@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use kube_api::pki::{Identity, merge_kubeconfig};
+use kube_api::pki::{Identity, KubeconfigError, merge_kubeconfig, renew_kubeconfig};
 
 use crate::cli::Failure;
 
@@ -16,6 +16,24 @@ use crate::cli::Failure;
 /// # Errors
 /// If the file holds something else, is locked, or can't be written; then it is as before.
 pub fn add(path: &Path, server: &str, ca_pem: &str, identity: &Identity, user: &str) -> Result<(), Failure> {
+    edit(path, |existing| merge_kubeconfig(existing, server, ca_pem, identity, user).map(Some))
+}
+
+/// Updates the credentials that [`add`] wrote, and leaves the current context as it is.
+pub(crate) fn renew(
+    path: &Path,
+    server: &str,
+    ca_pem: &str,
+    identity: &Identity,
+    user: &str,
+) -> Result<(), Failure> {
+    edit(path, |existing| renew_kubeconfig(existing, server, ca_pem, identity, user))
+}
+
+fn edit(
+    path: &Path,
+    change: impl Fn(&str) -> Result<Option<String>, KubeconfigError>,
+) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
     // A file that is a link stays one.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
@@ -27,11 +45,9 @@ pub fn add(path: &Path, server: &str, ca_pem: &str, identity: &Identity, user: &
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         text => text.map_err(|error| failed(&error))?,
     };
-    let text = merge_kubeconfig(&existing, server, ca_pem, identity, user)
-        .map_err(|error| format!("{}: {error}; it was left as it is", path.display()))?;
-    if text == existing {
-        return Ok(());
-    }
+    let text =
+        change(&existing).map_err(|error| format!("{}: {error}; it was left as it is", path.display()))?;
+    let Some(text) = text.filter(|text| *text != existing) else { return Ok(()) };
     replace(&path, &text).map_err(|error| failed(&error))
 }
 

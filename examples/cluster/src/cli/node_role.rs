@@ -105,6 +105,17 @@ pub async fn serve_kubelet_as(
     serve_kubelet_at(agent, Shown::Newest(identity), ca_pem, anywhere(port), shutdown).await
 }
 
+/// [`serve_kubelet`] with a certificate in files that are renewed while the kubelet runs.
+pub(crate) async fn serve_kubelet_from(
+    agent: &Agent,
+    files: Arc<kube_api::serve::IdentityFiles>,
+    ca_pem: &str,
+    port: u16,
+    shutdown: CancellationToken,
+) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
+    serve_with(agent, tls_config_with(files, ca_pem)?, anywhere(port), shutdown).await
+}
+
 fn anywhere(port: u16) -> SocketAddr {
     let has_ipv6 = std::net::UdpSocket::bind(("::", 0)).is_ok();
     if has_ipv6 { SocketAddr::from(([0_u16; 8], port)) } else { SocketAddr::from(([0, 0, 0, 0], port)) }
@@ -134,6 +145,15 @@ pub async fn serve_kubelet_at(
         Shown::Always(identity) => tls_config(identity, ca_pem)?,
         Shown::Newest(identity) => tls_config_with(identity.resolver(), ca_pem)?,
     };
+    serve_with(agent, tls, address, shutdown).await
+}
+
+async fn serve_with(
+    agent: &Agent,
+    tls: Arc<rustls::ServerConfig>,
+    address: SocketAddr,
+    shutdown: CancellationToken,
+) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
     let listener = TcpListener::bind(address).await;
     let listener = listener.map_err(|error| format!("port {}: {error}", address.port()))?;
     let service = agent.server(Allowed::default()).map_request(|mut request: http::Request<_>| {

@@ -10,7 +10,8 @@ use rustix::process::Pid;
 use crate::cli::Failure;
 
 /// Entries that tell a state folder of this workspace's programs.
-const OURS: [&str; 13] = [
+const OURS: [&str; 14] = [
+    "backups",
     "lock",
     "pki",
     "store",

@@ -1,7 +1,13 @@
+mod backup;
+mod certificate;
 mod csi_driver;
 mod envtest;
 mod image;
+mod recover;
+mod restore;
+mod rotate_ca;
 mod runtime;
+mod status;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -13,8 +19,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::group::CertificateKey;
 use super::join::{self, TokenCommand};
+use super::maintenance::state::State;
 use super::service::ServiceCommand;
-use super::{Flags, Runtime, SecondFamily, families};
+use super::{Flags, MaintenanceFlags, Runtime, SecondFamily, families};
 use crate::cli::node_role::{CniFlags, ImageFlags};
 use crate::cli::{Failure, machine};
 
@@ -41,6 +48,17 @@ enum Machines {
     /// Manage bootstrap tokens. Run it on a control plane node while the cluster is running.
     #[command(subcommand)]
     Token(TokenCommand),
+    /// Show this machine's certificates and last backup, the etcd members, and the nodes with their versions. Fails if one is unwell.
+    Status(DataDir),
+    /// Write the store, the PKI and the settings to one verified file. Flags that are not given are those of the cluster.
+    Backup(Box<backup::BackupCommand>),
+    /// Replace this machine's data with a backup, and keep the old data beside it. The machine becomes the only control plane node.
+    Restore(Box<restore::RestoreCommand>),
+    /// Make this machine the only control plane node, after most of them are lost for good (etcd's --force-new-cluster).
+    Recover(DataDir),
+    /// Check and rotate certificates.
+    #[command(subcommand)]
+    Certificate(certificate::CertificateCommand),
     /// Manage the images of the node on this machine.
     Image(image::ImageCommand),
     /// Run only the embedded container runtime, and serve it over CRI to a kubelet of your choice.
@@ -101,6 +119,23 @@ pub(super) struct JoinFlags {
     /// Do not add rules for pod interfaces to Docker's, ufw's or firewalld's; print the commands instead. `=false` reverts this.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub(super) no_firewall_rules: Option<bool>,
+    #[command(flatten)]
+    pub(super) maintenance: MaintenanceFlags,
+}
+
+/// Which machine's data a command is about.
+#[derive(Args, Clone, Debug)]
+struct DataDir {
+    /// The cluster's data directory.
+    #[arg(long, default_value_os_t = machine::default_data_dir(), value_parser = machine::absolute, value_name = "DIR")]
+    data_dir: PathBuf,
+}
+
+impl DataDir {
+    /// The flags of a cluster there, as far as its seat knows them.
+    fn flags(&self) -> Result<Flags, Failure> {
+        super::group::seated(Flags { data_dir: self.data_dir.clone(), ..Flags::try_parse_from(["cluster"])? })
+    }
 }
 
 /// Flags of `cluster leave`.
@@ -125,7 +160,16 @@ impl Command {
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
         match self.machines {
             None => super::run(self.flags, shutdown).await,
-            Some(Machines::Join(flags)) => join::run(*flags, shutdown).await,
+            Some(Machines::Join(flags)) => {
+                State::read(&flags.data_dir)?;
+                flags.maintenance.remember(&flags.data_dir)?;
+                join::run(*flags, shutdown).await
+            }
+            Some(Machines::Status(of)) => interruptible(&shutdown, status::run(of)).await,
+            Some(Machines::Backup(command)) => interruptible(&shutdown, command.run()).await,
+            Some(Machines::Restore(command)) => interruptible(&shutdown, command.run()).await,
+            Some(Machines::Recover(of)) => interruptible(&shutdown, recover::run(of)).await,
+            Some(Machines::Certificate(command)) => interruptible(&shutdown, command.run()).await,
             Some(Machines::Leave(flags)) => {
                 tokio::select! {
                     left = join::leave(flags) => left,
@@ -144,6 +188,16 @@ impl Command {
             Some(Machines::Doctor(flags)) => super::doctor::run(*flags).await,
         }
     }
+}
+
+async fn interruptible(
+    shutdown: &CancellationToken,
+    command: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    shutdown
+        .run_until_cancelled(command)
+        .await
+        .unwrap_or_else(|| Err("interrupted: run it again to complete it".into()))
 }
 
 #[cfg(test)]

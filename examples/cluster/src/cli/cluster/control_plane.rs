@@ -4,7 +4,6 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use kube::Client;
 use kube_api::auth::{Authentication, AuthorizationMode, RequestHeaders};
-use kube_api::node::TlsConnector;
 use kube_api::pki::Pki;
 use kube_api::serve::{FrontProxies, ServeConfig, serve};
 use kube_ctrl::ControllerManager;
@@ -63,7 +62,7 @@ pub(super) async fn start(
 ) -> Result<ControlPlane, Failure> {
     let pki = identities::open(flags)?;
     let metrics = MetricsServer::new(kube_ctrl_metrics::Config::default());
-    let kubelets = TlsConnector::new(&identities::kubelet_client(&pki)?, pki.ca_pem())?;
+    let kubelets = identities::kubelets(&pki)?;
     let (proxies, builder) = builder(flags, &pki, &metrics).await?;
     let cluster = builder.store(store).node_connector(Arc::new(kubelets)).start().await?;
     let (running, shutdown) = (cluster.clone(), parts.shutdown.clone());
@@ -105,7 +104,7 @@ async fn builder(
     });
     let builder = builder.api_server(move |api| {
         let api = encryption(api).aggregated("metrics.k8s.io", "v1beta1", metrics);
-        let api = api.client_authority(ca).front_proxies(&trusted, headers).proxy_client(proxy_client);
+        let api = api.client_authority(ca).front_proxies(&trusted, headers).proxy_client_files(proxy_client);
         api.priority_and_fairness().authentication(authentication).authorization(modes)
     });
     Ok((proxies, builder))
@@ -133,7 +132,7 @@ async fn listen(
 ) -> Result<(), Failure> {
     let tls = proxies.tls_config(&identities::api_server(flags, pki)?)?;
     let mut config = ServeConfig::default();
-    config.front_proxies = Some(proxies);
+    identities::follow_api_server(pki, &mut config)?;
     let listener = TcpListener::bind(("::", flags.secure_port)).await;
     let listener = match listener {
         Ok(listener) => listener,

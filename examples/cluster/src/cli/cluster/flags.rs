@@ -112,6 +112,9 @@ pub struct Flags {
     /// --node-ip]. Kubeconfigs name it if it is given, else loopback.
     #[arg(long, value_name = "IP")]
     pub advertise_address: Option<IpAddr>,
+    /// Certificates and backups.
+    #[command(flatten)]
+    pub maintenance: super::MaintenanceFlags,
     /// Only write the certificates and kubeconfigs needed to run the components as separate processes, then exit.
     #[arg(long)]
     pub certificates_only: bool,

@@ -1,14 +1,16 @@
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::Arc;
 
+use kube_api::node::TlsConnector;
 use kube_api::pki::{Identity, Pki, Subject};
-use kube_api::serve::FrontProxies;
+use kube_api::serve::{FrontProxies, IdentityFiles, ServeConfig, TlsFiles};
 use kube_ctrl::certificates::Authority;
 
 use super::Flags;
 use super::control_plane::nth;
-use crate::cli::{Failure, client, kubeconfig, machine, reach};
+use crate::cli::{Failure, client, etcd_member, kubeconfig, machine, reach};
 
 /// The parts that reach the API server with a kubeconfig, by file name and user.
 const CLIENTS: [(&str, &str); 3] = [
@@ -45,7 +47,44 @@ pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> 
     let ips =
         [vec![flags.advertise_address()], flags.node_ips(), vec![IpAddr::from([127, 0, 0, 1]), service_ip]]
             .concat();
-    Ok(pki.server("apiserver", "kube-apiserver", &names, &ips)?)
+    let (more_names, more_ips) = flags.maintenance.sans();
+    Ok(pki.server(
+        "apiserver",
+        "kube-apiserver",
+        &[&names, &more_names[..]].concat(),
+        &[ips, more_ips].concat(),
+    )?)
+}
+
+/// Lets the API server serve with its certificate as that is renewed.
+pub(super) fn follow_api_server(pki: &Pki, config: &mut ServeConfig) -> Result<(), Failure> {
+    let file = |name| pki.dir().join(name);
+    let mut files = TlsFiles::new(file("apiserver.crt"), file("apiserver.key"), file("ca.crt"));
+    files.proxies_ca = Some(file("front-proxy/ca.crt"));
+    Ok(files.follow(config).map(drop)?)
+}
+
+/// `NAME.crt` and `NAME.key` in `folder`, as they are renewed.
+pub(super) fn renewed(folder: &Path, name: &str) -> Result<Arc<IdentityFiles>, Failure> {
+    Ok(IdentityFiles::open(folder.join(format!("{name}.crt")), folder.join(format!("{name}.key")))?)
+}
+
+/// A server that presents `NAME.crt` of `folder` as it is renewed, and lets in only the clients of `ca_pem`.
+pub(super) fn mutual_tls(
+    identity: &Identity,
+    ca_pem: &str,
+    folder: &Path,
+    name: &str,
+) -> Result<Arc<rustls::ServerConfig>, Failure> {
+    let mut tls = Arc::unwrap_or_clone(etcd_member::mutual_tls(identity, ca_pem)?);
+    tls.cert_resolver = renewed(folder, name)?;
+    Ok(Arc::new(tls))
+}
+
+/// The API server's way to kubelets.
+pub(super) fn kubelets(pki: &Pki) -> Result<TlsConnector, Failure> {
+    let connector = TlsConnector::new(&kubelet_client(pki)?, pki.ca_pem())?;
+    Ok(connector.following(&renewed(pki.dir(), "apiserver-kubelet-client")?))
 }
 
 /// What the API server shows to kubelets.
@@ -58,15 +97,17 @@ pub(super) fn kubelet_client(pki: &Pki) -> Result<Identity, Failure> {
 pub(super) const FRONT_PROXY: &str = "front-proxy-client";
 
 /// The CA of front proxies, which makes nobody a user, and what the API server shows to aggregated ones.
-pub(super) fn front_proxy(pki: &Pki) -> Result<(FrontProxies, Identity), Failure> {
+pub(super) fn front_proxy(pki: &Pki) -> Result<(FrontProxies, Arc<IdentityFiles>), Failure> {
     let front = Pki::open(pki.dir().join("front-proxy"), jiff::Timestamp::now())?;
     let proxies = FrontProxies::new(front.ca_pem(), pki.ca_pem())?;
-    Ok((proxies, front.client(FRONT_PROXY, &Subject::new(FRONT_PROXY))?))
+    front.client(FRONT_PROXY, &Subject::new(FRONT_PROXY))?;
+    Ok((proxies, renewed(front.dir(), FRONT_PROXY)?))
 }
 
 /// What the kubelet serves with.
-pub(super) fn kubelet_serving(pki: &Pki, node: &str, ips: &[IpAddr]) -> Result<Identity, Failure> {
-    Ok(pki.server("kubelet", &format!("system:node:{node}"), &[node], ips)?)
+pub(super) fn kubelet_serving(pki: &Pki, node: &str, ips: &[IpAddr]) -> Result<Arc<IdentityFiles>, Failure> {
+    pki.server("kubelet", &format!("system:node:{node}"), &[node], ips)?;
+    renewed(pki.dir(), "kubelet")
 }
 
 /// Writes the administrator's kubeconfig.
@@ -99,6 +140,27 @@ pub(super) fn write_all(flags: &Flags) -> Result<(), Failure> {
     }
     let kubelet = Subject::new(format!("system:node:{node}")).organization("system:nodes");
     write(flags, &pki, "kubelet-client", &kubelet, &flags.data_dir.join("kubelet.kubeconfig"))
+}
+
+/// Puts renewed certificates into the kubeconfigs that exist.
+pub(super) fn renew_kubeconfigs(flags: &Flags) -> Result<(), Failure> {
+    let (pki, beside) = (open(flags)?, |name: &str| flags.data_dir.join(format!("{name}.kubeconfig")));
+    let own = CLIENTS.map(|(name, _)| (name, beside(name)));
+    for (name, path) in
+        own.into_iter().chain([("kubelet-client", beside("kubelet")), ("admin", flags.kubeconfig())])
+    {
+        let read = |ending| std::fs::read_to_string(pki.dir().join(format!("{name}.{ending}")));
+        if let (Ok(cert_pem), Ok(key_pem), true) = (read("crt"), read("key"), path.exists()) {
+            kubeconfig::renew(
+                &path,
+                &flags.kubeconfigs_server(),
+                pki.ca_pem(),
+                &Identity { cert_pem, key_pem },
+                name,
+            )?;
+        }
+    }
+    Ok(())
 }
 
 fn write(flags: &Flags, pki: &Pki, name: &str, subject: &Subject, path: &Path) -> Result<(), Failure> {

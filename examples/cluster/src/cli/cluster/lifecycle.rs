@@ -2,17 +2,22 @@
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
+use std::time::Duration;
 
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use super::{Flags, group, host};
+use super::{Flags, group, host, maintenance};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, reach, systemd};
+
+/// How long the parts may take to end.
+const GRACE: Duration = Duration::from_secs(15);
 
 /// The parts that run, and how to end them.
 pub(super) struct Parts {
     tasks: JoinSet<Result<(), Failure>>,
+    names: Vec<(&'static str, AbortHandle)>,
     pub(super) shutdown: CancellationToken,
 }
 
@@ -23,9 +28,10 @@ impl Parts {
         name: &'static str,
         part: impl Future<Output = Result<(), E>> + Send + 'static,
     ) {
-        self.tasks.spawn(async move {
+        let task = self.tasks.spawn(async move {
             part.await.map_err(|error| format!("{name}: {}", reach::explained(&*error.into())).into())
         });
+        self.names.push((name, task));
     }
 
     /// Waits for the shutdown, or for the first part that fails.
@@ -43,10 +49,16 @@ impl Parts {
         }
     }
 
-    /// Ends every part and waits for each.
+    /// Ends every part and waits for each, but not for one that hangs on an API server without a quorum.
     async fn stop(mut self) {
         self.shutdown.cancel();
-        while self.tasks.join_next().await.is_some() {}
+        let ended = async { while self.tasks.join_next().await.is_some() {} };
+        if tokio::time::timeout(GRACE, ended).await.is_err() {
+            self.names.retain(|(_, task)| !task.is_finished());
+            let parts: Vec<&str> = self.names.iter().map(|(name, _)| *name).collect();
+            tracing::warn!(?parts, "shutdown timed out, aborting");
+            self.tasks.shutdown().await;
+        }
     }
 }
 
@@ -57,7 +69,7 @@ pub(super) async fn live(
     farewell: impl FnOnce(&Flags) -> String,
 ) -> Result<(), Failure> {
     let mut progress = Progress::new();
-    let mut parts = Parts { tasks: JoinSet::new(), shutdown: shutdown.child_token() };
+    let mut parts = Parts { tasks: JoinSet::new(), names: Vec::new(), shutdown: shutdown.child_token() };
     let lived = async {
         let flags = shutdown.run_until_cancelled(start(&mut parts, &mut progress)).await;
         let flags = flags.ok_or("interrupted while starting")??;
@@ -66,6 +78,7 @@ pub(super) async fn live(
             ended = parts.run() => ended.map(|()| progress.say(&farewell(&flags))).map(|()| None),
             asked = group::asked(&flags) => asked.map(|()| Some("this machine is now one of several control plane nodes".to_owned())),
             change = host::moved(&flags) => Ok(Some(change)),
+            change = maintenance::run(&flags) => change.map(Some),
         }
     };
     let restart = lived.await;
@@ -81,4 +94,17 @@ pub(super) fn start_again(arguments: impl IntoIterator<Item = OsString>) -> std:
     // Its file may have been replaced since.
     let program = std::env::current_exe().ok().filter(|program| program.exists());
     std::process::Command::new(program.unwrap_or_else(|| (&name).into())).arg0(name).args(arguments).exec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_part_that_hangs_does_not_hold_up_the_end() {
+        let mut parts =
+            Parts { tasks: JoinSet::new(), names: Vec::new(), shutdown: CancellationToken::new() };
+        parts.spawn("hangs", std::future::pending::<Result<(), Failure>>());
+        assert!(tokio::time::timeout(2 * GRACE, parts.stop()).await.is_ok());
+    }
 }

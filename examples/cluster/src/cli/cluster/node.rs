@@ -16,7 +16,7 @@ use super::control_plane::{ControlPlane, until};
 use super::server::Server;
 use super::{Flags, Parts, Runtime, dns, host, hosted, identities, mesh, pod_network};
 use crate::Node;
-use crate::cli::node_role::{open_cri, serve_kubelet};
+use crate::cli::node_role::{open_cri, serve_kubelet_from};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, demo_image, machine, rights, volumes};
 
@@ -227,7 +227,7 @@ async fn serve_agent(
 ) -> Result<(), Failure> {
     let identity = identities::kubelet_serving(&control_plane.pki, node, &flags.node_ips())?;
     let (ca, shutdown) = (control_plane.pki.ca_pem(), parts.shutdown.clone());
-    let served = serve_kubelet(agent, &identity, ca, flags.kubelet_port, shutdown).await?;
+    let served = serve_kubelet_from(agent, identity, ca, flags.kubelet_port, shutdown).await?;
     parts.spawn("kubelet server", async move {
         served.await;
         Ok::<_, Failure>(())

@@ -18,8 +18,16 @@ pub(super) enum Server {
 }
 
 impl Server {
-    /// A client of one who may do everything.
+    /// A client of one who may do everything. Its requests wait while an API server elsewhere is replaced.
     pub(super) fn admin(&self) -> Client {
+        match self {
+            Self::Inside(_) => self.impatient_admin(),
+            Self::Outside(admin) => super::statics::retrying(admin.clone()),
+        }
+    }
+
+    /// A client of one who may do everything, whose requests fail at once, as those of a leader election have to.
+    pub(super) fn impatient_admin(&self) -> Client {
         match self {
             Self::Inside(cluster) => Client::new(cluster.api().as_user(User::admin()), "default"),
             Self::Outside(admin) => admin.clone(),

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::{Client, ResourceExt};
 
 use super::{LABEL, Seat, patiently};
-use crate::cli::cluster::{Flags, Runtime, Store, objects, record};
+use crate::cli::cluster::{Flags, MaintenanceFlags, Runtime, Store, join, objects, record};
 use crate::cli::{Failure, kubeconfig, machine};
 
 const WISH: &str = "control-plane.wish";
@@ -66,7 +66,10 @@ pub(in crate::cli::cluster) async fn asked(flags: &Flags) -> Result<(), Failure>
 /// What the flags mean on a machine that may have a seat. If so, it goes by the name of that from now on.
 pub(in crate::cli::cluster) fn seated(flags: Flags) -> Result<Flags, Failure> {
     let Some(seat) = Seat::read(&flags.data_dir)? else { return Ok(flags) };
-    let flags = seat.over(flags)?;
+    let mut flags = seat.over(flags)?;
+    if join::refuse_joined(&flags.data_dir).is_err() {
+        flags.maintenance = MaintenanceFlags::stored(&flags.data_dir)?;
+    }
     check(&flags)?;
     machine::override_host_name(&seat.node);
     Ok(flags)

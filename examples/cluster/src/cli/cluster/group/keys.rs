@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
+use kube_api::pki::Rotation;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -28,6 +29,12 @@ impl Keys {
     pub(in crate::cli::cluster) const SECRET: &str = "kubeadm-certs";
 
     pub(in crate::cli::cluster) fn read(dir: &Path) -> Result<Self, Failure> {
+        if Rotation::step(&dir.join("pki"))?.is_some() {
+            return Err(
+                "a rotation of the keys is in progress: `cluster certificate rotate-ca finish` comes first"
+                    .into(),
+            );
+        }
         let mut keys = Self::default();
         for (file, text) in FILES.iter().zip(&mut keys.0) {
             let path = dir.join("pki").join(file);

@@ -99,6 +99,12 @@ impl Members {
         .await
     }
 
+    /// Whether the member at `address` answers.
+    pub(in crate::cli::cluster) async fn is_reachable(&self, address: IpAddr) -> bool {
+        let asked = self.call(address, "list", json!({}));
+        tokio::time::timeout(PATIENCE / 5, asked).await.is_ok_and(|answer| answer.is_ok())
+    }
+
     async fn own(&self, at: IpAddr) -> Result<Option<Member>, Failure> {
         let is_own = |member: &Member| member.address() == Some(self.seat.address);
         Ok(self.list(at).await?.into_iter().find(is_own))

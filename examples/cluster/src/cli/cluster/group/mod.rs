@@ -24,7 +24,9 @@ pub(super) use seat::Seat;
 pub(super) const LABEL: &str = "node-role.kubernetes.io/control-plane";
 
 /// Tries until it works, for three minutes; then the last failure counts.
-async fn patiently<T, F: Future<Output = Result<T, Failure>>>(attempt: impl Fn() -> F) -> Result<T, Failure> {
+pub(super) async fn patiently<T, F: Future<Output = Result<T, Failure>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, Failure> {
     let end = Instant::now() + Duration::from_secs(180);
     loop {
         match attempt().await {

@@ -6,6 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::cli::Failure;
+use crate::cli::cluster::maintenance::state;
 use crate::cli::cluster::{Flags, record};
 
 const FILE: &str = "control-plane.json";
@@ -24,6 +25,9 @@ pub(in crate::cli::cluster) struct Seat {
     pub(in crate::cli::cluster) sponsor: Option<IpAddr>,
     /// Whether its member of the store has got its vote.
     pub(in crate::cli::cluster) votes: bool,
+    /// Tells this etcd cluster from an earlier one at the same address, whose members may return.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    token: Option<String>,
     secure_port: u16,
     authorization_mode: Vec<String>,
 }
@@ -36,7 +40,8 @@ impl Seat {
     pub(in crate::cli::cluster) fn first(node: String, flags: &Flags) -> Self {
         let authorization_mode = flags.authorization_mode.iter().map(ToString::to_string).collect();
         let (address, secure_port) = (flags.advertise_address(), flags.secure_port);
-        Self { node, address, sponsor: None, votes: false, secure_port, authorization_mode }
+        let token = Some(uuid::Uuid::new_v4().to_string());
+        Self { node, address, sponsor: None, votes: false, token, secure_port, authorization_mode }
     }
 
     /// That of a machine which this one lets in.
@@ -53,7 +58,7 @@ impl Seat {
     }
 
     pub(in crate::cli::cluster) fn forget(dir: &Path) -> Result<(), Failure> {
-        record::remove(&dir.join(FILE))
+        [state::FILE, FILE].iter().try_for_each(|file| record::remove(&dir.join(file)))
     }
 
     /// The flags with what all these machines have agreed on.
@@ -79,13 +84,14 @@ impl Seat {
     }
 
     /// What makes its etcd a member, whose certificates are in `pki`.
-    pub(in crate::cli::cluster) fn etcd_flags(&self, pki: &str) -> [String; 7] {
+    pub(in crate::cli::cluster) fn etcd_flags(&self, pki: &str) -> [String; 8] {
         // No node has a capital letter in its name.
         let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEERS))).unwrap_or_default();
         [
             format!("--initial-advertise-peer-urls={}", self.peer_url()),
             format!("--initial-cluster={}={}{sponsor}", self.node, self.peer_url()),
             format!("--initial-cluster-state={}", if sponsor.is_empty() { "new" } else { "existing" }),
+            format!("--initial-cluster-token={}", self.token.as_deref().unwrap_or("etcd-cluster")),
             format!("--listen-peer-urls={}", url(self.listens_at(), PEERS)),
             format!("--peer-cert-file={pki}/server.crt"),
             format!("--peer-key-file={pki}/server.key"),

@@ -1,13 +1,15 @@
-//! The store of this process, for `etcdctl`.
+//! The store of this process, for `etcdctl` and backups.
 
 use std::sync::Arc;
 
 use kube_store::{EtcdServer, Member, ServerConfig, Store};
 use tokio_util::sync::CancellationToken;
 
-use super::super::Flags;
+use super::super::maintenance::store::Socket;
+use super::super::{Flags, identities};
 use crate::cli::etcd_member::{self, MAX_REQUEST_BYTES};
 use crate::cli::progress::Progress;
+use crate::cli::state_dir::make_private;
 use crate::cli::{Failure, machine};
 
 /// Where it answers, as a member of etcd beside an API server does: to nobody without a certificate of the store's own CA.
@@ -25,19 +27,21 @@ pub(in crate::cli::cluster) async fn serve(
 ) -> Result<impl Future<Output = Result<(), Failure>> + Send + use<>, Failure> {
     let node = machine::host_name();
     let (identity, ca) = etcd_member::identity(&flags.data_dir.join("pki"), &node, flags.node_ip())?;
-    let place = match etcd_member::listen(URL, Some(&etcd_member::mutual_tls(&identity, &ca)?)).await {
-        Ok(place) => vec![place],
-        Err(error) => {
-            progress.say(&format!("  etcdctl cannot connect to this store: {error}"));
-            Vec::new()
+    let tls = identities::mutual_tls(&identity, &ca, &flags.data_dir.join("pki/etcd"), "server")?;
+    make_private(&flags.data_dir.join("etcd"))?;
+    let (socket, mut places) = (Socket::of(&flags.data_dir)?, Vec::new());
+    for (url, client) in [(URL.to_owned(), "etcdctl"), (socket.url(), "`cluster backup`")] {
+        match etcd_member::listen(&url, Some(&tls)).await {
+            Ok(place) => places.push(place),
+            Err(error) => progress.say(&format!("  {client} cannot connect to this store: {error}")),
         }
-    };
+    }
     let member = Member { name: node, client_urls: vec![URL.to_owned()], peer_urls: Vec::new() };
     let config = ServerConfig { member, max_request_bytes: MAX_REQUEST_BYTES, ..ServerConfig::default() };
     Ok(async move {
-        if place.is_empty() {
+        if places.is_empty() {
             return Ok(());
         }
-        etcd_member::serve(&EtcdServer::with_config(store, config), place, Vec::new(), shutdown).await
+        etcd_member::serve(&EtcdServer::with_config(store, config), places, Vec::new(), shutdown).await
     })
 }

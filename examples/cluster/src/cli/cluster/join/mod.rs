@@ -13,6 +13,7 @@ mod resign;
 mod servers;
 mod settings;
 mod token;
+mod trust;
 
 use std::path::Path;
 
@@ -30,6 +31,7 @@ pub(super) use leave::leave;
 pub(super) use publish::{APPROVER, announce, publish};
 pub(super) use settings::published_ranges;
 pub(super) use token::TokenCommand;
+pub(super) use trust::trust_changed;
 
 /// Makes this machine a node, and runs that node until `shutdown`.
 pub(super) async fn run(flags: JoinFlags, shutdown: CancellationToken) -> Result<(), Failure> {
@@ -106,6 +108,7 @@ async fn with_control_plane(
     let own = group::seated(own)?;
     joined.write(dir)?;
     forget_token(flags);
+    super::maintenance::prepare(&own).await?;
     host::start(&own, parts, progress).await?;
     let control_plane = statics::start(&own, parts, progress).await?;
     metrics::start(&own, &control_plane, parts, progress).await?;

@@ -57,6 +57,8 @@ fn needs(data_dir: &Path) -> String {
 pub(super) fn is_passed_on(name: &str) -> bool {
     ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR", "RUST_LOG"]
         .contains(&&*name.to_uppercase())
+        || (cfg!(feature = "s3")
+            && ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].contains(&name))
 }
 
 /// An `EnvironmentFile`, kept apart since a proxy's address may hold a password.

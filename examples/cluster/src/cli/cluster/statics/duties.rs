@@ -67,7 +67,13 @@ impl Duties {
         while worked.is_ok() && !shutdown.is_cancelled() {
             let (this, worked) = (&self, &mut worked);
             let lead = move |until| async move { *worked = this.lead(until).await };
-            leader::run(self.api.admin(), Candidate::new(LEASE, &seat.node), shutdown.clone(), lead).await?;
+            leader::run(
+                self.api.impatient_admin(),
+                Candidate::new(LEASE, &seat.node),
+                shutdown.clone(),
+                lead,
+            )
+            .await?;
         }
         worked
     }

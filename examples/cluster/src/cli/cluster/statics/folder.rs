@@ -9,12 +9,15 @@ use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
 use super::super::Flags;
-use super::manifests::{Plan, updated};
+use super::manifests::{PROGRAM, Plan, updated};
+use super::revision;
 use crate::cli::node_role::open_embedded;
 use crate::cli::{Failure, machine};
 
 /// How long a role may take to end.
 const GRACE: Duration = Duration::from_secs(10);
+
+const RESTORED: &str = ".restored";
 
 /// Puts a manifest of these roles into the folder. One that was there, or was put aside, stays as somebody has edited it.
 pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<(), Failure> {
@@ -34,17 +37,33 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<()
                 fs::write(folder.join("etcd-alone.yaml.old"), text)?;
                 plan.manifest(role)?
             }
-            Some(text) => updated(text, plan.program),
+            Some(text) => text.clone(),
             None => plan.manifest(role)?,
         };
+        let mut text = updated(&text, &revision::of(plan.data_dir, role, plan.program));
+        if plan.seat.is_some_and(|seat| seat.votes) {
+            // Or a member that lost its data would found a second cluster.
+            text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
+        }
         if known.as_ref() != Some(&text) {
-            // The agent never sees half of it.
-            let fresh = folder.join(format!(".{role}.yaml"));
-            fs::write(&fresh, text)?;
-            fs::rename(&fresh, &path)?;
+            put(folder, role, &text)?;
         }
     }
     Ok(())
+}
+
+/// The kubelet never sees half of a manifest.
+pub(super) fn put(folder: &Path, role: &str, text: &str) -> Result<(), Failure> {
+    let fresh = folder.join(format!(".{role}.yaml"));
+    fs::write(&fresh, text)?;
+    fs::File::open(&fresh)?.sync_all()?;
+    Ok(fs::rename(&fresh, folder.join(format!("{role}.yaml")))?)
+}
+
+/// Notes that a restored store was that of static pods, so that the next [`retire`] says that there were some.
+pub(in crate::cli::cluster) fn note_restored(folder: &Path) -> Result<(), Failure> {
+    fs::create_dir_all(folder)?;
+    Ok(fs::write(folder.join(RESTORED), "")?)
 }
 
 /// Ends those of these roles that still run as static pods of an earlier start, and puts their manifests aside. Whether there were any.
@@ -59,19 +78,21 @@ pub(in crate::cli::cluster) async fn retire(flags: &Flags, which: &[&str]) -> Re
         }
     }
     if roles.is_empty() || !machine::is_root() {
-        return Ok(!roles.is_empty());
+        return Ok(fs::remove_file(folder.join(RESTORED)).is_ok() || !roles.is_empty());
     }
     let runtime = open_embedded(&flags.data_dir, &[flags.cluster_cidr]).await?;
     for role in roles {
-        end(&runtime, &format!("{role}-{}", machine::host_name())).await?;
+        end(&runtime, role).await?;
     }
     Ok(true)
 }
 
-/// Ends the pod of this name in `kube-system`, if there is one.
-async fn end(runtime: &EmbeddedRuntime, name: &str) -> Result<(), Failure> {
+/// Ends the pod of this role in `kube-system`, if there is one, under whatever name the node had.
+async fn end(runtime: &EmbeddedRuntime, role: &str) -> Result<(), Failure> {
     for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
-        if (sandbox.pod.namespace.as_str(), sandbox.pod.name.as_str()) != ("kube-system", name) {
+        let is_ours = sandbox.pod.name == format!("{role}-{}", machine::host_name())
+            || (sandbox.pod.name.starts_with(role) && sandbox.annotations.contains_key(PROGRAM));
+        if sandbox.pod.namespace != "kube-system" || !is_ours {
             continue;
         }
         let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
@@ -102,6 +123,11 @@ mod tests {
         }
         assert!(text("etcd.yaml").contains("--initial-cluster=one=https://192.0.2.1:2380"));
         assert_eq!(text("etcd-alone.yaml.old"), alone);
+        assert!(text("etcd.yaml").contains("--initial-cluster-state=new"));
+        let mut seat = seat;
+        seat.votes = true;
+        write(folder.path(), &Plan { seat: Some(&seat), ..plan("a") }, &ROLES).expect("written");
+        assert!(text("etcd.yaml").contains("--initial-cluster-state=existing"));
     }
 
     #[test]

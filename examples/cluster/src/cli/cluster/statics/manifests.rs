@@ -10,7 +10,7 @@ use crate::cli::cluster::group::Seat;
 use crate::cli::demo_image::ROLES as IMAGE;
 
 /// The annotation by which the pods are others when the program is.
-pub(super) const PROGRAM: &str = "cluster.local/program";
+pub(in crate::cli::cluster) const PROGRAM: &str = "cluster.local/program";
 /// The roles in the order in which they need each other.
 pub(in crate::cli::cluster) const ROLES: [&str; 4] =
     ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -21,6 +21,7 @@ const PKI: &str = "/etc/kubernetes/pki";
 const SOCKET: &str = "/run/etcd";
 
 /// What manifests are made from.
+#[derive(Clone)]
 pub(super) struct Plan<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) node: &'a str,

@@ -14,8 +14,8 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use super::super::control_plane::ControlPlane;
-use super::super::{Flags, Parts, objects};
-use crate::cli::{Failure, etcd_member};
+use super::super::{Flags, Parts, identities, objects};
+use crate::cli::Failure;
 
 /// The Service, in `kube-system`.
 const NAME: &str = "metrics-server";
@@ -31,7 +31,7 @@ pub(super) async fn listen(
     let host = format!("{NAME}.kube-system.svc");
     let identity = pki.server(NAME, &host, &[&host], &[ip])?;
     let front = std::fs::read_to_string(pki.dir().join("front-proxy/ca.crt"))?;
-    let tls = etcd_member::mutual_tls(&identity, &front)?;
+    let tls = identities::mutual_tls(&identity, &front, pki.dir(), NAME)?;
     let listener = TcpListener::bind((ip, 0)).await?;
     let address = listener.local_addr()?;
     let serving =

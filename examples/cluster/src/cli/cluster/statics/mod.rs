@@ -3,10 +3,12 @@
 //! This process is the node: its kubelet, proxy, policies, DNS and whatever else a machine has. The store below the data folder is the same
 //! as that of a cluster in one process, so one becomes the other at its next start.
 
+mod admin;
 mod duties;
 mod folder;
 mod manifests;
 mod metrics;
+mod revision;
 
 use std::time::Duration;
 
@@ -14,14 +16,16 @@ use kube_node::seam::Runtime as Seam;
 
 use super::control_plane::{self, ControlPlane, until};
 use super::group::{Members, Seat};
-use super::{Flags, Parts, Runtime, dns, identities, mesh, node};
+use super::{Flags, Parts, Runtime, dns, identities, maintenance, mesh, node};
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::make_private;
-use crate::cli::{Failure, client, demo_image, etcd_member, machine, rights};
-pub(super) use folder::retire;
+use crate::cli::{Failure, demo_image, etcd_member, machine, rights};
+pub(super) use admin::retrying;
+pub(super) use folder::{note_restored, retire};
 use manifests::Plan;
-pub(super) use manifests::ROLES;
+pub(super) use manifests::{PROGRAM, ROLES};
 pub(super) use metrics::withdraw;
+pub(super) use revision::refresh;
 
 /// How long the control plane may take to answer; a slow machine needs half a minute.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -42,8 +46,7 @@ pub(super) async fn start(
     for folder in ["store", "etcd"] {
         make_private(&flags.data_dir.join(folder))?;
     }
-    let admin = client::from_kubeconfig(&flags.kubeconfig()).await?;
-    let control_plane = ControlPlane::outside(admin, identities::open(flags)?)?;
+    let control_plane = ControlPlane::outside(admin::client(flags), identities::open(flags)?)?;
     // Pods with a network of their own wait for it; those of the control plane have the machine's.
     let policies = node::enforce(flags, control_plane.accounts()(rights::POLICIES), &host, parts)?;
     let (gate, enforced) = policies.unzip();
@@ -65,6 +68,7 @@ pub(super) async fn start(
     if let Some(enforced) = enforced {
         until(enforced).await?;
     }
+    revision::rolled_out(flags, &control_plane.admin(), &host).await;
     Ok(control_plane)
 }
 
@@ -80,7 +84,10 @@ async fn bring_up(
     folder::write(&flags.manifests(), plan, &ROLES)?;
     if plan.seat.is_some() {
         // After a power cut the others may come at any time.
-        return agent.await;
+        return tokio::select! {
+            ready = agent => ready,
+            removed = maintenance::removed(&flags.data_dir) => Err(removed),
+        };
     }
     let logs = flags.data_dir.join("logs");
     let silent =
@@ -99,7 +106,7 @@ async fn enter(flags: &Flags, plan: &Plan<'_>, seat: &Seat) -> Result<(), Failur
     let mut seat = seat.clone();
     seat.votes = true;
     seat.write(&flags.data_dir)?;
-    folder::write(&folder, plan, &ROLES)
+    folder::write(&folder, &Plan { seat: Some(&seat), ..plan.clone() }, &ROLES)
 }
 
 /// What tells this program from another one.

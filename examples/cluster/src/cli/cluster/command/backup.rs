@@ -1,0 +1,47 @@
+//! `cluster backup`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::DataDir;
+use crate::backup::{Name, Reason};
+use crate::cli::Failure;
+use crate::cli::cluster::maintenance::{BackupTarget, backups, store};
+use crate::cli::progress::Progress;
+
+#[derive(Args, Debug)]
+pub(super) struct BackupCommand {
+    /// The file to create [default: a new one in --backup-dir].
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Only list the backups in --backup-dir and in S3, the oldest first.
+    #[arg(long, conflicts_with = "file")]
+    list: bool,
+    #[command(flatten)]
+    of: DataDir,
+    #[command(flatten)]
+    flags: BackupTarget,
+}
+
+impl BackupCommand {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let (dir, terminal) = (&self.of.data_dir, Progress::new());
+        let flags = self.flags.or_stored(dir)?;
+        if self.list {
+            let folder = flags.backup_dir(dir);
+            Name::in_folder(&folder)
+                .iter()
+                .for_each(|name| terminal.say(&format!("{}/{name}", folder.display())));
+            backups::list_remote(&flags).await?.iter().for_each(|name| terminal.say(&format!("s3:{name}")));
+            return Ok(());
+        }
+        store::refuse_external(dir)?;
+        let (name, file) = backups::take(dir, &flags, Reason::Manual, self.file).await?;
+        terminal.say(&format!("{} is written and verified", file.display()));
+        if backups::upload(&flags, &name, &file).await? {
+            terminal.say(&format!("s3:{name} is uploaded"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,111 @@
+//! What a data directory remembers of its own life, so that lost or newer data is never taken for a first start.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::store;
+use crate::cli::Failure;
+use crate::cli::cluster::group::Seat;
+use crate::cli::cluster::record;
+
+pub(in crate::cli::cluster) const FILE: &str = "state.json";
+/// The layout of the data directory. Raise it with each change that earlier releases would misread.
+const FORMAT: u32 = 3;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(in crate::cli::cluster) struct State {
+    format: u32,
+    /// The release that started last.
+    pub(in crate::cli::cluster) version: String,
+    /// What tells that build from others.
+    pub(in crate::cli::cluster) program: String,
+    /// The API server, as kubeconfigs name it.
+    pub(in crate::cli::cluster) server: String,
+    /// Whether a cluster has run with its store in this directory.
+    pub(in crate::cli::cluster) has_store: bool,
+    /// Whether the last start was with `--store etcd=`.
+    pub(in crate::cli::cluster) external_store: bool,
+    /// The digest of the CAs and service account keys that the process started with; none on a worker.
+    pub(in crate::cli::cluster) keys: Option<String>,
+    /// Whether that start is complete.
+    pub(in crate::cli::cluster) is_ready: bool,
+}
+
+/// The size and time of this program's file: hashing it would take longer than a start does.
+pub(in crate::cli::cluster) fn program() -> String {
+    std::fs::metadata("/proc/self/exe")
+        .map(|file| format!("{}-{}", file.len(), file.mtime()))
+        .unwrap_or_default()
+}
+
+impl State {
+    /// Refuses a directory of a newer format, whatever else that has changed.
+    pub(in crate::cli::cluster) fn read(dir: &Path) -> Result<Self, Failure> {
+        let Some(stored) = record::read::<serde_json::Value>(&dir.join(FILE))? else {
+            return Ok(Self::default());
+        };
+        match stored["format"].as_u64().filter(|format| *format > FORMAT.into()) {
+            None => Ok(serde_json::from_value(stored).map_err(|error| format!("{FILE}: {error}"))?),
+            Some(format) => Err(format!(
+                "{} has format {format} of release {}, and this release reads up to {FORMAT}; nothing was changed: run the newer \
+                 release, or `cluster restore` the backup that it took before the upgrade",
+                dir.display(),
+                stored["version"].as_str().unwrap_or("unknown"),
+            )
+            .into()),
+        }
+    }
+
+    pub(in crate::cli::cluster) fn write(&self, dir: &Path) -> Result<(), Failure> {
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        record::write(&dir.join(FILE), &Self { format: FORMAT, version, ..self.clone() })
+    }
+
+    /// Refuses a directory that had a store and a CA, and lacks one of them.
+    pub(super) fn refuse_loss(&self, dir: &Path) -> Result<(), Failure> {
+        let is_member = Seat::read(dir)?.is_some_and(|seat| seat.votes);
+        let has_ca = self.keys.is_none()
+            || ["ca.crt", "ca.key"].iter().any(|file| dir.join("pki").join(file).exists());
+        let lost = match (store::exists(dir), has_ca) {
+            _ if !self.has_store && !is_member => return Ok(()),
+            (true, true) => return Ok(()),
+            (false, _) => "store",
+            (true, false) => "pki",
+        };
+        let remedy = match is_member {
+            true => "if other control plane nodes run, `cluster leave --force` and join again; if none is left, `cluster restore FILE`".to_owned(),
+            false => format!("`cluster restore FILE`, or delete {} to start with a new one", dir.join(FILE).display()),
+        };
+        Err(format!(
+            "{} is lost, and a cluster has run here: mount its disk; or {remedy}",
+            dir.join(lost).display()
+        )
+        .into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_and_newer_data_is_no_first_start() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = folder.path();
+        let refusal =
+            || State::read(dir).and_then(|state| state.refuse_loss(dir)).err().map(|why| why.to_string());
+        assert_eq!(refusal(), None);
+        State { has_store: true, keys: Some("k".into()), ..State::default() }.write(dir).unwrap();
+        std::fs::create_dir_all(dir.join("store/lost+found")).unwrap();
+        assert!(refusal().unwrap().contains("/store is lost"));
+        std::fs::write(dir.join("store/00000001.log"), "").unwrap();
+        assert!(refusal().unwrap().contains("/pki is lost"));
+        kube_api::pki::Pki::open(dir.join("pki"), jiff::Timestamp::now()).unwrap();
+        assert_eq!(refusal(), None);
+        std::fs::write(dir.join(FILE), r#"{"format": 99, "version": "9.0.0", "keys": []}"#).unwrap();
+        assert!(refusal().unwrap().contains("format 99 of release 9.0.0"));
+    }
+}

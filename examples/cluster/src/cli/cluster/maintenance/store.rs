@@ -1,0 +1,98 @@
+//! This machine's store, by the Unix socket that it has in one process and as a static pod alike. That needs no valid certificate.
+
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+use std::time::Duration;
+
+use kube_store::engine::{Format, LogEngine};
+use kube_store::snapshot;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::state::State;
+use crate::cli::Failure;
+use crate::cli::etcdctl::Server;
+
+/// Longer than an election.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// A large store is written out before its first piece comes.
+const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(600);
+
+/// The socket's folder, held open: the path of a socket must be shorter than that of a data directory may be.
+pub(in crate::cli::cluster) struct Socket(File);
+
+impl Socket {
+    pub(in crate::cli::cluster) fn of(dir: &Path) -> Result<Self, Failure> {
+        let folder = dir.join("etcd");
+        Ok(Self(File::open(&folder).map_err(|error| format!("{}: {error}", folder.display()))?))
+    }
+
+    pub(in crate::cli::cluster) fn url(&self) -> String {
+        format!("unix:///proc/self/fd/{}/etcd.sock", self.0.as_raw_fd())
+    }
+}
+
+pub(in crate::cli::cluster) async fn call(
+    dir: &Path,
+    method: &str,
+    request: Value,
+) -> Result<Value, Failure> {
+    let socket = Socket::of(dir)?;
+    timeout(PATIENCE, Server::new(&socket.url(), None)?.call(method, &request))
+        .await
+        .map_err(|_| "request timed out")?
+}
+
+pub(in crate::cli::cluster) async fn has_quorum(dir: &Path) -> bool {
+    call(dir, "cluster/member/list", json!({"linearizable": true})).await.is_ok()
+}
+
+/// Whether the data directory has files of an engine.
+pub(in crate::cli::cluster) fn exists(dir: &Path) -> bool {
+    let mut files = dir.join("store").read_dir().into_iter().flatten().flatten();
+    files.any(|file| file.path().extension().is_some_and(|ending| ending == "log"))
+        || dir.join("rocksdb/CURRENT").exists()
+}
+
+/// Saves a snapshot of the store, whether it runs or not.
+pub(super) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
+    let runs = async |socket: &Socket| {
+        tokio::net::UnixStream::connect(socket.url().trim_start_matches("unix://")).await.is_ok()
+    };
+    if let Ok(socket) = Socket::of(dir)
+        && runs(&socket).await
+    {
+        return Server::new(&socket.url(), None)?.snapshot(file.into(), SNAPSHOT_PATIENCE).await;
+    }
+    if !exists(dir) {
+        return Err(format!("{} has no store: is this a control plane node?", dir.display()).into());
+    }
+    let folder = dir.join("store");
+    match Format::found_in(&folder)?.is_empty() {
+        #[cfg(feature = "rocksdb")]
+        true => snapshot::save(kube_store::engine::RocksDbEngine::open(&dir.join("rocksdb"))?, file).await?,
+        #[cfg(not(feature = "rocksdb"))]
+        true => return Err("the store is damaged, or of RocksDB, which this build lacks".into()),
+        false => snapshot::save(open(dir).await?, file).await?,
+    };
+    Ok(())
+}
+
+/// Refuses a directory whose cluster keeps its objects elsewhere, since what it has of a store is stale.
+pub(in crate::cli::cluster) fn refuse_external(dir: &Path) -> Result<(), Failure> {
+    match State::read(dir)?.external_store {
+        true => {
+            Err("this cluster's objects are in an external etcd: back that up with etcdctl, and copy pki/"
+                .into())
+        }
+        false => Ok(()),
+    }
+}
+
+/// The engine of a store that does not run.
+pub(in crate::cli::cluster) async fn open(dir: &Path) -> Result<LogEngine, Failure> {
+    let folder = dir.join("store");
+    let open = move || LogEngine::open(&folder).map_err(|error| format!("{}: {error}", folder.display()));
+    Ok(tokio::task::spawn_blocking(open).await??)
+}
