@@ -67,6 +67,21 @@ impl ApiServer {
         let api = Api::in_process(group.into(), version.into(), BoxCloneSyncService::new(service)).await;
         self.0.registry.served.answer(api);
     }
+
+    /// Serves an API as [`add_aggregated`](Self::add_aggregated) does, but without an `APIService`, and only while nobody has created one that
+    /// names a Service. Helm refuses to install an object that exists, so this is for APIs that a chart may bring.
+    pub async fn add_fallback<S>(&self, group: impl Into<String>, version: impl Into<String>, service: S)
+    where
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
+            + Clone
+            + Send
+            + Sync
+            + 'static,
+        S::Future: Send + 'static,
+    {
+        let api = Api::in_process(group.into(), version.into(), BoxCloneSyncService::new(service)).await;
+        self.0.registry.served.answer(Api { is_registered: false, ..api });
+    }
 }
 
 impl Inner {

@@ -18,6 +18,8 @@ pub(crate) struct Api {
     pub(crate) priority: Priority,
     /// Whether somebody has seen that it answers.
     pub(crate) is_available: bool,
+    /// Whether this server makes an `APIService` for it.
+    pub(crate) is_registered: bool,
     pub(crate) backend: Backend,
     pub(crate) documents: Arc<Documents>,
 }
@@ -36,6 +38,7 @@ impl Api {
             version,
             priority: priority::IN_PROCESS,
             is_available: true,
+            is_registered: true,
             backend,
             documents: Arc::new(documents),
         }
@@ -159,6 +162,7 @@ mod tests {
             version: version.to_owned(),
             priority: Priority { group: priority.0, version: priority.1 },
             is_available: true,
+            is_registered: true,
             backend: Backend::InProcess(BoxCloneSyncService::new(service)),
             documents: Arc::default(),
         })

@@ -17,7 +17,6 @@ use tokio::sync::watch;
 use super::registered::{LABEL, Registered};
 use super::{GROUP, PLURAL, status};
 use crate::catalog::Catalog;
-use crate::catalog::aggregated::Backend;
 use crate::catalog::aggregated::priority;
 use crate::catalog::aggregated::priority::Priority;
 use crate::catalog::view::View;
@@ -80,7 +79,7 @@ fn wanted(catalog: &Catalog) -> BTreeMap<String, Wanted> {
         let builtin = priority::builtin(&kind.group, &kind.version);
         (kind.group.as_ref(), kind.version.as_ref(), builtin.unwrap_or(priority::DEFINED), builtin.is_none())
     });
-    let in_process = catalog.apis.iter().filter(|api| matches!(api.backend, Backend::InProcess(_)));
+    let in_process = catalog.apis.iter().filter(|api| api.is_registered);
     let in_process = in_process.map(|api| (api.group.as_str(), api.version.as_str(), api.priority, false));
     let all = own.chain(in_process).filter(|(group, ..)| *group != GROUP);
     all.map(|(group, version, priority, always)| {

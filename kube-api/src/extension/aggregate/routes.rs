@@ -58,6 +58,7 @@ impl Routes {
                 version: number("versionPriority").unwrap_or_default(),
             },
             is_available: text(&one.available, "/status") == "True",
+            is_registered: false,
             backend: Backend::Remote(Arc::clone(&keeper.remote)),
             documents: keeper.documents(),
         };

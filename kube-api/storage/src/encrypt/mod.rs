@@ -101,7 +101,13 @@ impl Encryption {
     /// From now on the file is looked at every minute, and what it says takes effect if it makes sense. Must be called within a tokio runtime.
     #[must_use]
     pub fn reloading(self) -> Self {
-        tokio::spawn(follow(Arc::downgrade(&self.0)));
+        self.reloading_every(POLL)
+    }
+
+    /// Reloads the file as [`reloading`](Self::reloading) does, at this interval.
+    #[must_use]
+    pub fn reloading_every(self, interval: Duration) -> Self {
+        tokio::spawn(follow(Arc::downgrade(&self.0), interval));
         self
     }
 
@@ -139,9 +145,9 @@ impl Shared {
     }
 }
 
-async fn follow(shared: Weak<Shared>) {
+async fn follow(shared: Weak<Shared>, interval: Duration) {
     loop {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(interval).await;
         let Some(shared) = shared.upgrade() else { return };
         match shared.reload().await {
             Ok(true) => {
