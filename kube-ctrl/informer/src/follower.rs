@@ -240,7 +240,12 @@ impl Follower {
                     self.place = Place::Nowhere;
                 }
             }
-            Stop::Failed(error) => self.complaints.fail(&error),
+            Stop::Failed(error) => {
+                if matches!(error, kube::Error::Service(_) | kube::Error::HyperError(_)) {
+                    self.pace.unreachable();
+                }
+                self.complaints.fail(&error);
+            }
         }
         None
     }

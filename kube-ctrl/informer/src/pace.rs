@@ -11,6 +11,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LIST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause.
 const LAST_PAUSE: Duration = Duration::from_secs(30);
+/// The longest pause while the server is unreachable, when asking costs it nothing.
+const UNREACHABLE_PAUSE: Duration = Duration::from_secs(2);
 
 /// When to ask again.
 pub(crate) struct Pace {
@@ -42,6 +44,11 @@ impl Pace {
     /// The next attempt is a list that replaces another one.
     pub(crate) fn lists_again(&mut self) {
         self.pause = self.pause.max(LIST_PAUSE);
+    }
+
+    /// The last attempt did not reach the server. After an outage of any length, clients are back within seconds.
+    pub(crate) fn unreachable(&mut self) {
+        self.pause = self.pause.min(UNREACHABLE_PAUSE);
     }
 
     pub(crate) fn reset(&mut self) {

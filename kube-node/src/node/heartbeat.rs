@@ -1,29 +1,27 @@
 //! Registers the node and keeps its status and Lease fresh.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures::StreamExt;
 use ipnet::IpNet;
-use k8s_openapi::{
-    api::{
-        coordination::v1::{Lease, LeaseSpec},
-        core::v1::{Node, NodeSpec, NodeStatus},
-    },
-    apimachinery::pkg::apis::meta::v1::{MicroTime, OwnerReference},
-};
+use k8s_openapi::api::core::v1::{Node, NodeSpec, NodeStatus};
 use kube::{
     Api, Client,
-    api::{ObjectMeta, Patch, PatchParams, PostParams},
+    api::{Patch, PatchParams, PostParams},
 };
 use kube_ctrl_informer::{Event, Source, decode, seed_for};
 use serde_json::json;
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     addresses,
+    lease::timed_out,
     machine::Machine,
-    object::{self, Measured},
+    object::{self, Conditions, Measured},
 };
 use crate::{
     Clock, Result,
@@ -34,7 +32,8 @@ use crate::{
     volumes::{Attached, blocking, in_use},
 };
 
-const NAMESPACE: &str = "kube-node-lease";
+/// How long the watch may lag behind a report before the difference counts. It also paces a fight with another writer.
+const ECHO: Duration = Duration::from_secs(1);
 
 /// Speaks for the node as a whole.
 pub(crate) struct Heartbeat {
@@ -55,13 +54,15 @@ pub(crate) struct Heartbeat {
 }
 
 impl Heartbeat {
-    fn nodes(&self) -> Api<Node> {
+    pub(super) fn nodes(&self) -> Api<Node> {
         Api::all(self.client.clone())
     }
 
     /// Runs until shutdown.
     pub(crate) async fn run(self, shutdown: CancellationToken) {
-        let all = async { tokio::join!(self.keep_status(), self.keep_lease(), self.follow()) };
+        let (returned, live) = (Notify::new(), watch::Sender::default());
+        let status = self.keep_status(&returned, live.subscribe());
+        let all = async { tokio::join!(status, self.keep_lease(&returned), self.follow(&live)) };
         let _ = shutdown.run_until_cancelled(all).await;
     }
 
@@ -81,7 +82,7 @@ impl Heartbeat {
         }
     }
 
-    async fn keep_status(&self) {
+    async fn keep_status(&self, returned: &Notify, mut live: watch::Receiver<Conditions>) {
         let name = self.config.node_name.clone();
         self.events.node(&name, Level::Normal, "Starting", "Starting kubelet.".to_owned());
         let mut told: Option<NodeStatus> = None;
@@ -90,7 +91,7 @@ impl Heartbeat {
         let mut volumes = self.attached.begun();
         let (mut last, mut devices_told) = (Instant::now(), None::<Instant>);
         let mut trouble = String::new();
-        let mut wait = self.config.status_check.min(std::time::Duration::from_millis(200));
+        let mut wait = self.config.status_check.min(Duration::from_millis(200));
         loop {
             let result = self.one_status(&mut told, &mut last).await;
             match result {
@@ -110,7 +111,10 @@ impl Heartbeat {
                 }
             }
             tokio::select! {
-                () = tokio::time::sleep(wait) => {}
+                () = sleep(wait) => {}
+                // What was sent last is no longer what the Node says, so it is read again.
+                () = returned.notified() => told = None,
+                () = overwritten(&mut live, told.as_ref().map(object::own_conditions)) => told = None,
                 // A shortage keeps pods away as soon as it is told.
                 Ok(()) = pressures.changed() => {}
                 Ok(()) = closing.changed() => {}
@@ -128,7 +132,7 @@ impl Heartbeat {
     async fn one_status(&self, told: &mut Option<NodeStatus>, last: &mut Instant) -> Result<bool> {
         let old = match told.take() {
             Some(old) => old,
-            None => self.register().await?.status.unwrap_or_default(),
+            None => self.in_time(self.register()).await?.status.unwrap_or_default(),
         };
         let begun = *self.attached.begun().borrow();
         let measured = self.measure().await;
@@ -141,20 +145,29 @@ impl Heartbeat {
             return Ok(measured.is_ready());
         }
         let mut patch = json!({"status": status});
+        // The copies of others' conditions may be old.
+        if let Some(conditions) = patch["status"]["conditions"].as_array_mut() {
+            conditions.retain(|condition| object::CONDITIONS.iter().any(|own| condition["type"] == *own));
+        }
         if addresses::is_dual_stack(&status) || addresses::is_dual_stack(&old) {
-            let live = self.nodes().get(&self.config.node_name).await?.status.unwrap_or_default();
+            let live =
+                self.in_time(self.nodes().get(&self.config.node_name)).await?.status.unwrap_or_default();
             patch["status"]["addresses"] = addresses::replacing(&status, &live);
         }
-        let params = PatchParams::default();
-        match self.nodes().patch_status(&self.config.node_name, &params, &Patch::Strategic(&patch)).await {
-            Err(kube::Error::Api(e)) if e.code == 404 => return Err(kube::Error::Api(e).into()),
-            other => self.attached.hear(&other?),
-        }
+        let (nodes, params, patch) = (self.nodes(), PatchParams::default(), Patch::Strategic(&patch));
+        self.attached.hear(&self.in_time(nodes.patch_status(&self.config.node_name, &params, &patch)).await?);
         self.attached.tell(begun);
         *last = Instant::now();
         self.say_changes(&old, &status);
         *told = Some(status);
         Ok(measured.is_ready())
+    }
+
+    async fn in_time<T, E: Into<crate::Error>>(
+        &self,
+        call: impl Future<Output = std::result::Result<T, E>>,
+    ) -> Result<T> {
+        timeout(self.config.lease_renew, call).await.map_err(|_| timed_out())?.map_err(Into::into)
     }
 
     fn say_changes(&self, old: &NodeStatus, new: &NodeStatus) {
@@ -201,55 +214,8 @@ impl Heartbeat {
         found.inspect_err(|error| tracing::warn!(%error, "failed to list the volumes in use")).ok()
     }
 
-    async fn keep_lease(&self) {
-        let mut owner = None;
-        loop {
-            if let Err(error) = self.renew(&mut owner).await {
-                tracing::debug!(node = self.config.node_name, %error, "failed to renew the node lease");
-                tokio::time::sleep(self.config.lease_renew / 10).await;
-                continue;
-            }
-            tokio::time::sleep(self.config.lease_renew).await;
-        }
-    }
-
-    async fn renew(&self, owner: &mut Option<OwnerReference>) -> Result<()> {
-        let (name, now) = (&self.config.node_name, MicroTime(self.clock.now()));
-        let leases: Api<Lease> = Api::namespaced(self.client.clone(), NAMESPACE);
-        if owner.is_none() {
-            *owner = self.nodes().get_opt(name).await?.map(|node| OwnerReference {
-                api_version: "v1".to_owned(),
-                kind: "Node".to_owned(),
-                name: name.clone(),
-                uid: node.metadata.uid.unwrap_or_default(),
-                ..OwnerReference::default()
-            });
-        }
-        let patch = json!({"spec": {"renewTime": now, "holderIdentity": name}});
-        match leases.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => {}
-            other => return other.map(|_| ()).map_err(Into::into),
-        }
-        let lease = Lease {
-            metadata: ObjectMeta {
-                name: Some(name.clone()),
-                namespace: Some(NAMESPACE.to_owned()),
-                owner_references: owner.clone().map(|o| vec![o]),
-                ..ObjectMeta::default()
-            },
-            spec: Some(LeaseSpec {
-                holder_identity: Some(name.clone()),
-                lease_duration_seconds: i32::try_from(self.config.lease_duration.as_secs()).ok(),
-                renew_time: Some(now),
-                ..LeaseSpec::default()
-            }),
-        };
-        leases.create(&PostParams::default(), &lease).await?;
-        Ok(())
-    }
-
     /// Follows what others say of the node: its pod CIDRs, and what it has that only they know of.
-    async fn follow(&self) {
+    async fn follow(&self, live: &watch::Sender<Conditions>) {
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name));
         let mut events =
             source.fields(format!("metadata.name={}", self.config.node_name)).events(decode::<Node>);
@@ -258,6 +224,7 @@ impl Heartbeat {
             let (spec, status) = match event {
                 Event::Applied(node) => {
                     self.attached.hear(&node);
+                    live.send_replace(node.status.as_ref().map(object::own_conditions).unwrap_or_default());
                     (node.spec.unwrap_or_default(), node.status)
                 }
                 // One that makes no sense elsewhere has its ranges all the same.
@@ -286,6 +253,22 @@ impl Heartbeat {
         match self.runtime.set_pod_cidrs(&cidrs).await {
             Ok(()) => *told = cidrs,
             Err(error) => tracing::warn!(%error, "failed to set the pod CIDRs"),
+        }
+    }
+}
+
+/// Waits until the watch shows other conditions than those that were `told`, as when the node controller has marked them unknown.
+async fn overwritten(live: &mut watch::Receiver<Conditions>, told: Option<Conditions>) {
+    let Some(told) = told else { return std::future::pending().await };
+    loop {
+        if live.borrow().is_empty() || *live.borrow() == told {
+            // The sender lives as long as this.
+            let _ = live.changed().await;
+            continue;
+        }
+        sleep(ECHO).await;
+        if *live.borrow() != told {
+            return;
         }
     }
 }

@@ -3,6 +3,7 @@
 mod addresses;
 mod features;
 mod heartbeat;
+mod lease;
 mod machine;
 mod object;
 mod pressure;

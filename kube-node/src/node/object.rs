@@ -218,6 +218,17 @@ fn images(list: &[ImageStatus]) -> Vec<ContainerImage> {
     told.map(|i| ContainerImage { names: Some(names(i)), size_bytes: i64::try_from(i.size).ok() }).collect()
 }
 
+/// The types of the conditions that the kubelet reports.
+pub(crate) const CONDITIONS: [&str; 4] = ["MemoryPressure", "DiskPressure", "PIDPressure", "Ready"];
+
+/// The status of each of those.
+pub(crate) type Conditions = BTreeMap<String, String>;
+
+pub(crate) fn own_conditions(status: &NodeStatus) -> Conditions {
+    let own = status.conditions.iter().flatten().filter(|one| CONDITIONS.contains(&one.type_.as_str()));
+    own.map(|one| (one.type_.clone(), one.status.clone())).collect()
+}
+
 /// Type, whether it is so, and reason and message either way.
 type Pressure = (&'static str, bool, [&'static str; 2], [&'static str; 2]);
 

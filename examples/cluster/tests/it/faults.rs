@@ -70,3 +70,26 @@ async fn a_service_account_may_do_what_its_role_says() -> Result<()> {
     assert_eq!(code(pods.list(&Default::default()).await), 200);
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_kubelet_corrects_its_own_conditions_and_leaves_those_of_others() -> Result<()> {
+    use k8s_openapi::api::core::v1::Node;
+    use kube::api::Patch;
+    use serde_json::json;
+
+    let cluster = started().await;
+    let (nodes, name) = (Api::<Node>::all(cluster.admin()), cluster.nodes()[0].name());
+    let is = |node: &Node, kind: &str| {
+        let conditions = node.status.as_ref().and_then(|status| status.conditions.as_ref());
+        conditions.into_iter().flatten().any(|one| one.type_ == kind && one.status == "True")
+    };
+    for (kind, status) in [("KernelDeadlock", "True"), ("Ready", "Unknown"), ("KernelDeadlock", "False")] {
+        let patch = json!({"status": {"conditions": [{"type": kind, "status": status}]}});
+        nodes.patch_status(name, &Default::default(), &Patch::Strategic(patch)).await?;
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        assert!(is(&nodes.get(name).await?, "Ready"), "after {kind}={status}");
+    }
+    tokio::time::sleep(std::time::Duration::from_secs(320)).await;
+    assert!(!is(&nodes.get(name).await?, "KernelDeadlock"));
+    Ok(())
+}

@@ -1,0 +1,79 @@
+//! The node's Lease, whose renewals also show when the API server is back.
+
+use k8s_openapi::{
+    api::coordination::v1::{Lease, LeaseSpec},
+    apimachinery::pkg::apis::meta::v1::{MicroTime, OwnerReference},
+};
+use kube::{
+    Api,
+    api::{ObjectMeta, Patch, PatchParams, PostParams},
+};
+use serde_json::json;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
+
+use super::Heartbeat;
+use crate::{Error, Result};
+
+const NAMESPACE: &str = "kube-node-lease";
+
+impl Heartbeat {
+    /// Renews the Lease for ever. After a gap the node may have been marked unreachable, and its watch may be dead: `returned` is told.
+    pub(super) async fn keep_lease(&self, returned: &Notify) {
+        let (period, mut owner, mut renewed) = (self.config.lease_renew, None, None::<Instant>);
+        loop {
+            // TCP would retransmit a lost request only after as long again as the outage has lasted.
+            let result = timeout(period / 2, self.renew(&mut owner)).await;
+            if let Err(error) = result.unwrap_or_else(|_| Err(timed_out())) {
+                tracing::debug!(node = self.config.node_name, %error, "failed to renew the node lease");
+                sleep(period / 10).await;
+                continue;
+            }
+            if renewed.replace(Instant::now()).is_some_and(|before| before.elapsed() > period * 2) {
+                returned.notify_one();
+            }
+            sleep(period).await;
+        }
+    }
+
+    async fn renew(&self, owner: &mut Option<OwnerReference>) -> Result<()> {
+        let (name, now) = (&self.config.node_name, MicroTime(self.clock.now()));
+        let leases: Api<Lease> = Api::namespaced(self.client.clone(), NAMESPACE);
+        if owner.is_none() {
+            *owner = self.nodes().get_opt(name).await?.map(|node| OwnerReference {
+                api_version: "v1".to_owned(),
+                kind: "Node".to_owned(),
+                name: name.clone(),
+                uid: node.metadata.uid.unwrap_or_default(),
+                ..OwnerReference::default()
+            });
+        }
+        let patch = json!({"spec": {"renewTime": now, "holderIdentity": name}});
+        match leases.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => {}
+            other => return other.map(|_| ()).map_err(Into::into),
+        }
+        let lease = Lease {
+            metadata: ObjectMeta {
+                name: Some(name.clone()),
+                namespace: Some(NAMESPACE.to_owned()),
+                owner_references: owner.clone().map(|o| vec![o]),
+                ..ObjectMeta::default()
+            },
+            spec: Some(LeaseSpec {
+                holder_identity: Some(name.clone()),
+                lease_duration_seconds: i32::try_from(self.config.lease_duration.as_secs()).ok(),
+                renew_time: Some(now),
+                ..LeaseSpec::default()
+            }),
+        };
+        leases.create(&PostParams::default(), &lease).await?;
+        Ok(())
+    }
+}
+
+pub(super) fn timed_out() -> Error {
+    Error::Failed("the API server did not answer in time".to_owned())
+}
