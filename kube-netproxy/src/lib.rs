@@ -34,7 +34,10 @@
 //! - `driver`: [`Proxy`], the watch and sync loop; `health`: [`HealthPorts`]; `metrics`: [`Metrics`].
 //! - `settings`: [`Settings`], a `KubeProxyConfiguration`.
 //! - [`dns`]: cluster DNS; [`policy`]: NetworkPolicy evaluation and enforcement. Each is usable on its own.
+//! - `announce` (Linux): virtual IPs that move between the machines of a LAN, by ARP and NDP.
 
+#[cfg(target_os = "linux")]
+pub mod announce;
 mod compile;
 mod config;
 mod dataplane;

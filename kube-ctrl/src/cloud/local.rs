@@ -3,7 +3,7 @@
 use super::{CloudError, CloudProvider, LoadBalancers};
 use crate::runner::Informer;
 use async_trait::async_trait;
-use ipnet::IpNet;
+use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv6AddrRange};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -21,9 +21,45 @@ const MOST: usize = 1 << 16;
 #[derive(Debug)]
 pub struct LocalBalancers {
     services: Informer<Service>,
-    range: IpNet,
+    range: Pool,
     /// Addresses that were given out, by the uid of their service: its status may not say so yet.
     given: Mutex<HashMap<String, IpAddr>>,
+}
+
+/// The addresses to assign.
+#[derive(Debug)]
+enum Pool {
+    Network(IpNet),
+    /// The first and the last.
+    Span(IpAddr, IpAddr),
+}
+
+impl Pool {
+    fn contains(&self, address: &IpAddr) -> bool {
+        match self {
+            Self::Network(network) => network.contains(address),
+            Self::Span(first, last) => (first..=last).contains(&address),
+        }
+    }
+
+    fn hosts(&self) -> impl Iterator<Item = IpAddr> {
+        let hosts: Option<IpAddrRange> = match *self {
+            Self::Network(network) => Some(network.hosts()),
+            Self::Span(IpAddr::V4(first), IpAddr::V4(last)) => Some(Ipv4AddrRange::new(first, last).into()),
+            Self::Span(IpAddr::V6(first), IpAddr::V6(last)) => Some(Ipv6AddrRange::new(first, last).into()),
+            Self::Span(..) => None,
+        };
+        hosts.into_iter().flatten()
+    }
+}
+
+impl std::fmt::Display for Pool {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Network(network) => network.fmt(f),
+            Self::Span(first, last) => write!(f, "{first}-{last}"),
+        }
+    }
 }
 
 /// Where a service is reached; `None` for a place that has no address.
@@ -45,12 +81,17 @@ fn uid(service: &Service) -> String {
 impl LocalBalancers {
     /// Creates a provider that assigns IPs from `range` to the Services of this informer.
     pub fn new(services: Informer<Service>, range: IpNet) -> Self {
-        Self { services, range, given: Mutex::default() }
+        Self { services, range: Pool::Network(range), given: Mutex::default() }
+    }
+
+    /// Creates a provider that assigns the IPs from `first` to `last`, which are of one IP family.
+    pub fn between(services: Informer<Service>, first: IpAddr, last: IpAddr) -> Self {
+        Self { services, range: Pool::Span(first, last), given: Mutex::default() }
     }
 
     /// The address that the service has or asks for, or else the first one that nobody has.
     fn choose(&self, service: &Service) -> Result<IpAddr, CloudError> {
-        let family = if self.range.addr().is_ipv4() { "IPv4" } else { "IPv6" };
+        let family = if self.range.hosts().next().is_some_and(|ip| ip.is_ipv4()) { "IPv4" } else { "IPv6" };
         let families = service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref());
         if families.is_some_and(|families| !families.iter().any(|known| known == family)) {
             return Err(CloudError::Failed(format!(
