@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
@@ -20,6 +21,10 @@ pub struct Backend {
     pub http2: bool,
     /// Whether the Service exists, and has the port.
     pub(crate) has_port: bool,
+    /// The server name, possibly empty, if the endpoints use TLS.
+    pub(crate) tls: Option<Arc<str>>,
+    /// Instead of the proxy's.
+    pub(crate) connect_timeout: Option<Duration>,
     turn: AtomicUsize,
 }
 
@@ -57,9 +62,15 @@ impl Backend {
         backend
     }
 
-    /// The endpoints, beginning with another one each time.
-    pub(crate) fn in_turn(&self) -> impl Iterator<Item = SocketAddr> {
-        let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.endpoints.len().max(1);
+    /// Servers outside of the cluster.
+    pub(crate) fn at(endpoints: Vec<SocketAddr>, tls: Option<Arc<str>>) -> Self {
+        Self { endpoints, tls, ..Self::default() }
+    }
+
+    /// The endpoints, beginning with that of this index, or else with another one each time.
+    pub(crate) fn beginning_with(&self, first: Option<usize>) -> impl Iterator<Item = SocketAddr> {
+        let first =
+            first.unwrap_or_else(|| self.turn.fetch_add(1, Ordering::Relaxed)) % self.endpoints.len().max(1);
         let (before, from) = self.endpoints.split_at(first);
         from.iter().chain(before).copied()
     }

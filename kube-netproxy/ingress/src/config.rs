@@ -1,6 +1,7 @@
 //! Settings, and what can be wrong with them.
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::Identity;
@@ -18,8 +19,14 @@ pub struct Config {
     pub gateways: bool,
     /// A local address that Services can use as an endpoint. If set, each Gateway gets its own address and may listen
     /// on any port. The client then also needs permission to create, patch and delete Services and EndpointSlices, and
-    /// no other proxy may use the same controller name. Default: none.
+    /// no other proxy may use the same controller name, unless they are [peers](crate::IngressProxy::among). Default: none.
     pub gateway_endpoint: Option<IpAddr>,
+    /// The ports of the sockets at [`Config::gateway_endpoint`]. Peers need a range that is free on all their nodes.
+    /// Default: none, the kernel chooses.
+    pub gateway_ports: Option<RangeInclusive<u16>>,
+    /// Whether each TLS Secret in use has a watch of its own, for a client that may read only
+    /// [those](crate::IngressProxy::secrets). Default: false, all TLS Secrets are watched.
+    pub secrets_by_name: bool,
     /// Whether the proxy's sockets at [`Config::gateway_endpoint`] are published in the EndpointSlice
     /// `kube-system/cluster-ingress`, so that `kube-netproxy` treats them as a pod in network policies. Default: false.
     pub announce: bool,
@@ -55,6 +62,8 @@ impl Default for Config {
             classless: false,
             gateways: false,
             gateway_endpoint: None,
+            gateway_ports: None,
+            secrets_by_name: false,
             announce: false,
             addresses: Vec::new(),
             fallback: None,

@@ -1,7 +1,7 @@
 //! The sockets of Gateways that have addresses of their own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Service;
@@ -47,13 +47,14 @@ impl Doors {
         &mut self,
         fronts: &[Front],
         services: &[Arc<Service>],
-        writer: &Writer,
+        (endpoints, writer): (&Value, &Writer),
     ) -> bool {
-        let doors: BTreeSet<_> = fronts.iter().flat_map(|front| front.doors.keys()).collect();
-        self.open.retain(|door, _| doors.contains(door));
+        self.close_others(fronts);
+        let named = fronts.iter().flat_map(|front| front.doors.keys().filter_map(|door| front.socket(door)));
+        let named: BTreeSet<_> = named.collect();
         let mut worked = true;
         for front in fronts {
-            if let Err(error) = self.lead_here(front, writer).await {
+            if let Err(error) = self.lead_here(front, &named, (endpoints, writer)).await {
                 tracing::warn!(service = %front.key, %error, "failed to assign an address to Gateway");
                 worked = false;
             }
@@ -70,8 +71,34 @@ impl Doors {
         worked
     }
 
+    /// Opens the sockets that the leading peer has named in the slices; says whether that worked.
+    pub(crate) async fn follow(&mut self, fronts: &[Front]) -> bool {
+        self.close_others(fronts);
+        let mut worked = true;
+        for front in fronts {
+            for (door, hosts) in &front.doors {
+                let Some(port) = front.socket(door) else { continue };
+                if let Err(error) = self.socket(door, hosts, &[port]).await {
+                    tracing::warn!(service = %front.key, port, %error, "failed to listen for Gateway");
+                    worked = false;
+                }
+            }
+        }
+        worked
+    }
+
+    fn close_others(&mut self, fronts: &[Front]) {
+        let doors: BTreeSet<_> = fronts.iter().flat_map(|front| front.doors.keys()).collect();
+        self.open.retain(|door, _| doors.contains(door));
+    }
+
     /// Lists all sockets for network policies, each named after the port that clients know; says whether that worked.
-    pub(crate) async fn announce(&self, shared: Ports, world: &World, writer: &Writer) -> bool {
+    pub(crate) async fn announce(
+        &self,
+        shared: Ports,
+        world: &World,
+        (endpoints, writer): (&Value, &Writer),
+    ) -> bool {
         let shared = [("http", shared.http), ("https", shared.https)];
         let shared = shared.into_iter().filter_map(|(name, port)| Some((name.to_owned(), port?)));
         let own = self
@@ -80,10 +107,9 @@ impl Doors {
             .map(|(door, socket)| (format!("port-{}-{}", door.port, socket.port), socket.port));
         let port = |(name, port)| json!({"name": name, "port": port, "protocol": "TCP"});
         let ports: Value = shared.chain(own).take(MOST_ANNOUNCED).map(port).collect();
-        let ((namespace, name), endpoints) =
-            (ANNOUNCED, json!([{"addresses": [self.ip], "conditions": {"ready": true}}]));
+        let (namespace, name) = ANNOUNCED;
         let is_there =
-            |slice: &Arc<EndpointSlice>| json!(slice.ports) == ports && json!(slice.endpoints) == endpoints;
+            |slice: &Arc<EndpointSlice>| json!(slice.ports) == ports && json!(slice.endpoints) == *endpoints;
         if world.find(namespace, name).1.iter().any(is_there) {
             return true;
         }
@@ -97,30 +123,43 @@ impl Doors {
             .is_ok()
     }
 
-    async fn lead_here(&mut self, front: &Front, writer: &Writer) -> Result<(), BoxError> {
+    async fn lead_here(
+        &mut self,
+        front: &Front,
+        named: &BTreeSet<u16>,
+        (endpoints, writer): (&Value, &Writer),
+    ) -> Result<(), BoxError> {
         let mut sockets = Vec::new();
         for (door, hosts) in &front.doors {
-            sockets.push(self.socket(door, hosts).await?);
+            let ports: Vec<_> = match self.server.forwarder.config.gateway_ports.clone() {
+                Some(range) => {
+                    let own = front.socket(door).filter(|port| range.contains(port));
+                    own.into_iter().chain(range.filter(|port| !named.contains(port))).collect()
+                }
+                None => vec![0],
+            };
+            sockets.push(self.socket(door, hosts, &ports).await?);
         }
         if let Some(service) = front.missing_service(&self.server.forwarder.config.controller, self.ip) {
             writer.apply::<Service>(&front.key, service).await?;
         }
-        if let Some(slice) = front.missing_slice(self.ip, &sockets) {
+        if let Some(slice) = front.missing_slice(self.ip, endpoints, &sockets) {
             writer.apply::<EndpointSlice>(&front.key, slice).await?;
         }
         Ok(())
     }
 
-    /// The port at which a door is served, from now on with these certificates.
-    async fn socket(&mut self, door: &Door, hosts: &Hosts) -> Result<u16, BoxError> {
-        if let Some(socket) = self.open.get(door) {
+    /// The port at which a door is served, from now on with these certificates: one of `ports`, where 0 is any.
+    async fn socket(&mut self, door: &Door, hosts: &Hosts, ports: &[u16]) -> Result<u16, BoxError> {
+        if let Some(socket) = self.open.get(door).filter(|open| ports == [0] || ports.contains(&open.port)) {
             socket.certificates.replace(Hosts::new(), hosts.clone());
             return Ok(socket.port);
         }
         if self.open.len() >= MOST {
             return Err(format!("limit of {MOST} Gateway ports reached").into());
         }
-        let (listener, end) = (TcpListener::bind((self.ip, 0)).await?, CancellationToken::new());
+        let addresses: Vec<_> = ports.iter().map(|port| SocketAddr::new(self.ip, *port)).collect();
+        let (listener, end) = (TcpListener::bind(&addresses[..]).await?, CancellationToken::new());
         let (port, certificates) = (listener.local_addr()?.port(), Arc::<Certificates>::default());
         certificates.replace(Hosts::new(), hosts.clone());
         self.server.open(listener, door.clone(), &certificates, end.clone());

@@ -1,36 +1,27 @@
 //! Keeps routes and certificates in step with a cluster, and serves by them.
 
+mod rebuild;
+
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
-use k8s_openapi::api::networking::v1::Ingress;
 use kube::Client;
-use kube_ctrl_informer::Clock;
 use kube_ctrl_informer::events::Recorder;
+use kube_ctrl_informer::{Clock, Key};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::access::{AuthSecrets, auth_secret};
 use crate::certificates::{Certificates, certified};
-use crate::doors::Doors;
-use crate::gateway::{Door, Plan, Ports};
+use crate::gateway::{Door, Ports};
 use crate::listen::Server;
-use crate::problems::{AGAIN, Reporter, missing_certificates};
-use crate::routes::{Routes, served};
-use crate::secrets::Read;
-use crate::world::{Known, World};
-use crate::writer::Writer;
-use crate::{Config, Error, Metrics};
-
-/// Changes within this time are taken in together.
-const GATHER: Duration = Duration::from_millis(10);
-/// When a status that could not be written is tried again.
-const RETRY: Duration = Duration::from_secs(5);
+use crate::problems::Reporter;
+use crate::world::World;
+use crate::{Config, Error, Metrics, Peers};
 
 /// An ingress controller and reverse proxy for a cluster's Ingresses and, optionally, its Gateways.
 #[doc(alias = "IngressController")]
@@ -41,6 +32,8 @@ pub struct IngressProxy {
     ready: watch::Sender<bool>,
     metrics: Metrics,
     runtimes: Vec<Handle>,
+    peers: Option<watch::Receiver<Peers>>,
+    secrets: watch::Sender<BTreeSet<Key>>,
 }
 
 impl fmt::Debug for IngressProxy {
@@ -68,6 +61,8 @@ impl IngressProxy {
             ready: watch::Sender::default(),
             metrics: Metrics::default(),
             runtimes: Vec::new(),
+            peers: None,
+            secrets: watch::Sender::default(),
         })
     }
 
@@ -78,6 +73,20 @@ impl IngressProxy {
     pub fn on(mut self, runtimes: Vec<Handle>) -> Self {
         self.runtimes = runtimes;
         self
+    }
+
+    /// Makes this proxy one of several that serve the cluster alike, one on each node. Only the one that leads writes to the API,
+    /// and it publishes the addresses of all instead of [`Config::addresses`].
+    #[must_use]
+    pub fn among(mut self, peers: watch::Receiver<Peers>) -> Self {
+        self.peers = Some(peers);
+        self
+    }
+
+    /// The Secrets that the proxy serves with now: certificates, and the users of basic authentication.
+    #[must_use]
+    pub fn secrets(&self) -> watch::Receiver<BTreeSet<Key>> {
+        self.secrets.subscribe()
     }
 
     /// The proxy's metrics.
@@ -130,54 +139,4 @@ impl IngressProxy {
         server.tasks.close();
         let _ = tokio::time::timeout(self.config.drain, server.tasks.wait()).await;
     }
-
-    /// Has no end.
-    async fn rebuild(
-        &self,
-        world: &World,
-        changed: &Arc<Notify>,
-        server: &Arc<Server>,
-        ports: Ports,
-        mut reporter: Reporter,
-    ) {
-        world.settled(&self.config).await;
-        let (mut read, mut known, writer) = (Read::default(), Known::default(), Writer(self.client.clone()));
-        let mut doors = self.config.gateway_endpoint.map(|ip| Doors::new(server.clone(), ip));
-        let mut secrets = AuthSecrets::default();
-        loop {
-            let ours = served(&world.ingresses.list(), &world.classes.list(), &self.config);
-            secrets
-                .watch(ours.iter().filter_map(|one| auth_secret(one)).collect(), &self.client, changed)
-                .await;
-            let routes = routes(&ours, world, &secrets, &mut reporter);
-            let Plan { tables, certificates, statuses, fronts } = world.plan(&self.config, ports, &mut known);
-            self.certificates.replace(read.hosts(&ours, &|key| world.secrets.get(key)), certificates);
-            *server.forwarder.rules.write() = (tables, routes);
-            self.ready.send_replace(true);
-            let mut told = true;
-            if let Some(doors) = &mut doors {
-                told = doors.keep(&fronts, &world.services.list(), &writer).await;
-                if self.config.announce {
-                    told &= doors.announce(ports, world, &writer).await;
-                }
-            }
-            told &= writer.tell(&ours, &self.config.addresses).await & writer.write(&statuses).await;
-            tokio::select! {
-                () = changed.notified() => {}
-                () = tokio::time::sleep(if told { AGAIN } else { RETRY }) => {}
-            }
-            tokio::time::sleep(GATHER).await;
-        }
-    }
-}
-
-/// The routes of these Ingresses, whose owners are told what is wrong with them.
-fn routes(ours: &[Arc<Ingress>], world: &World, secrets: &AuthSecrets, reporter: &mut Reporter) -> Routes {
-    let find = |namespace: &str, name: &str| world.find(namespace, name);
-    let (routes, problems) = Routes::build(ours, &find, &|key, layout| secrets.users(key, layout));
-    reporter.report(ours.iter().zip(problems).flat_map(|(ingress, problems)| {
-        let certificates = missing_certificates(ingress, |key| world.secrets.get(key).is_some());
-        problems.into_iter().chain(certificates).map(move |problem| (&**ingress, problem))
-    }));
-    routes
 }

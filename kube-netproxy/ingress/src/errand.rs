@@ -8,7 +8,7 @@ use std::time::Duration;
 use http::header::{CONNECTION, HOST, HeaderValue, UPGRADE};
 use http::{Method, Request, Response, StatusCode, request};
 use http_body::Body;
-use http_body_util::{BodyExt, Either, Full};
+use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -34,6 +34,10 @@ pub(crate) struct Errand<'a> {
     pub(crate) patience: Duration,
     /// Who gets a copy of the body.
     pub(crate) copies: Vec<Copier>,
+    /// The most bytes that the body may have.
+    pub(crate) limit: Option<u64>,
+    /// The index of the endpoint to try first, if the client sticks to one; the answer then has the endpoint among its extensions.
+    pub(crate) sticky: Option<Option<usize>>,
 }
 
 /// Set by every part of a body that passes.
@@ -45,6 +49,9 @@ impl Errand<'_> {
         if backend.endpoints.is_empty() {
             return say(StatusCode::SERVICE_UNAVAILABLE, "the service has no endpoints");
         }
+        if self.limit.is_some_and(|limit| request.body().size_hint().lower() > limit) {
+            return too_large();
+        }
         let protocol = wanted_upgrade(&request);
         let upgrade = protocol.is_some().then(|| hyper::upgrade::on(&mut request));
         let (mut head, body) = request.into_parts();
@@ -52,10 +59,18 @@ impl Errand<'_> {
             return say(StatusCode::BAD_REQUEST, "the request cannot be proxied");
         }
         let (body, moved) = watched(body, self.copies);
-        let mut sent = pin!(self.visitor.pool.send(backend, Request::from_parts(head, body)));
+        let (body, exceeded) = limited(body, self.limit);
+        let request = Request::from_parts(head, body);
+        let mut sent = pin!(self.visitor.pool.send_to(backend, self.sticky.flatten(), request));
         loop {
             match timeout(self.patience, sent.as_mut()).await {
-                Ok(Some(response)) => return finish(response, upgrade, self.visitor),
+                Ok(Some((mut response, endpoint))) => {
+                    self.sticky.inspect(|_| _ = response.extensions_mut().insert(endpoint));
+                    return finish(response, upgrade, self.visitor);
+                }
+                Ok(None) if exceeded.as_ref().is_some_and(|is| is.load(Ordering::Relaxed)) => {
+                    return too_large();
+                }
                 Ok(None) => return say(StatusCode::BAD_GATEWAY, "the service is unreachable"),
                 Err(_) if moved.as_ref().is_some_and(|moved| moved.swap(false, Ordering::Relaxed)) => {}
                 Err(_) => return too_late(),
@@ -84,6 +99,22 @@ impl Errand<'_> {
 
 pub(crate) fn too_late() -> Answer {
     say(StatusCode::GATEWAY_TIMEOUT, "the service timed out")
+}
+
+fn too_large() -> Answer {
+    say(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large")
+}
+
+/// A body that fails beyond the limit, and what is set when it has.
+fn limited(body: Sent, limit: Option<u64>) -> (Sent, Option<Arc<AtomicBool>>) {
+    let Some(limit) = limit.filter(|_| body.0.is_some()) else { return (body, None) };
+    let exceeded = Arc::<AtomicBool>::default();
+    let noted = exceeded.clone();
+    let body = Limited::new(body, usize::try_from(limit).unwrap_or(usize::MAX)).map_err(move |error| {
+        noted.store(error.is::<LengthLimitError>(), Ordering::Relaxed);
+        error
+    });
+    (Sent(Some(body.boxed_unsync())), Some(exceeded))
 }
 
 fn watched(body: Incoming, copies: Vec<Copier>) -> (Sent, Option<Moved>) {

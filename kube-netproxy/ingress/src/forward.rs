@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
-use http::{HeaderValue, Request, Response, StatusCode, Uri};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use parking_lot::RwLock;
@@ -16,9 +16,9 @@ use crate::access::{self, Guard, Refusal};
 use crate::errand::Errand;
 use crate::gateway::{Asked, Rule, Tables};
 use crate::head::host_of;
-use crate::routes::host_name;
+use crate::routes::{Target, host_name};
 use crate::visitor::Visitor;
-use crate::{Backend, Config, Routes};
+use crate::{Config, Routes};
 
 /// What clients get: an endpoint's answer or a word of our own.
 pub(crate) type Answer = Response<Either<Incoming, Full<Bytes>>>;
@@ -38,7 +38,7 @@ pub(crate) struct Forwarder {
 /// Who takes a request.
 enum Taker {
     Gateway(Arc<Rule>),
-    Ingress(Arc<Backend>, Vec<Arc<Guard>>),
+    Ingress(Target, Vec<Arc<Guard>>),
 }
 
 impl Forwarder {
@@ -55,8 +55,8 @@ impl Forwarder {
         let (gateways, ingresses) = &*self.rules.read();
         match gateways.find(&visitor.door, &asked) {
             None if visitor.door.gateway.is_none() => {
-                let backend = ingresses.by_name(&host, path)?.clone();
-                Some(Taker::Ingress(backend, ingresses.guards(&host, path)))
+                let target = ingresses.target(&host, path)?.clone();
+                Some(Taker::Ingress(target, ingresses.guards(&host, path)))
             }
             rule => rule.map(Taker::Gateway),
         }
@@ -70,12 +70,13 @@ impl Forwarder {
         let (answer, backend) = match self.taker(visitor, host, &request) {
             // Boxed, or the requests of Ingresses would carry the room for it.
             Some(Taker::Gateway(rule)) => Box::pin(self.follow(visitor, &named, &rule, request)).await,
-            Some(Taker::Ingress(backend, guards)) if guards.is_empty() => {
+            Some(Taker::Ingress(Target { backend, tuning: None, .. }, guards)) if guards.is_empty() => {
                 (self.errand(visitor, &named).run(&backend, request).await, Some(backend))
             }
-            Some(Taker::Ingress(backend, guards)) => {
-                (Box::pin(self.guarded(visitor, &named, (&backend, &guards), request)).await, Some(backend))
-            }
+            Some(Taker::Ingress(target, guards)) => (
+                Box::pin(self.annotated(visitor, &named, (&target, &guards), request)).await,
+                Some(target.backend),
+            ),
             None => (say(StatusCode::NOT_FOUND, "no Ingress rule matches the request"), None),
         };
         let (status, took) = (answer.status().as_u16(), started.elapsed());
@@ -87,28 +88,62 @@ impl Forwarder {
         answer
     }
 
-    /// Forwards a request that all guards admit.
-    async fn guarded(
+    /// Forwards a request that all guards admit, as the annotations of its Ingress say.
+    async fn annotated(
         &self,
         visitor: &Arc<Visitor>,
         named: &HeaderValue,
-        (backend, guards): (&Backend, &[Arc<Guard>]),
+        (target, guards): (&Target, &[Arc<Guard>]),
         mut request: Request<Incoming>,
     ) -> Answer {
+        let tuning = target.tuning.clone().unwrap_or_default();
+        let mut added = tuning.cors_headers(&request);
+        let is_preflight = tuning.is_preflight(&request);
+        let mut answer = match self.admit(visitor, named, (guards, is_preflight), &mut request).await {
+            Ok(cookies) => {
+                added.extend(cookies);
+                tuning.serve(self.errand(visitor, named), target, request).await
+            }
+            Err(refusal) => *refusal,
+        };
+        for (name, value) in &added {
+            match name.as_str().starts_with("access-control-") {
+                true => _ = answer.headers_mut().insert(name, value.clone()),
+                false => _ = answer.headers_mut().append(name, value.clone()),
+            }
+        }
+        answer
+    }
+
+    /// The cookies that external authentication sets. Browsers send no credentials with a CORS preflight, which no backend sees.
+    async fn admit(
+        &self,
+        visitor: &Arc<Visitor>,
+        named: &HeaderValue,
+        (guards, is_preflight): (&[Arc<Guard>], bool),
+        request: &mut Request<Incoming>,
+    ) -> Result<HeaderMap, Box<Answer>> {
         let host = host_name(named.to_str().unwrap_or_default());
         let (client, is_encrypted) = (visitor.peer.ip(), visitor.door.is_encrypted);
-        let authorization = request.headers().get(AUTHORIZATION).cloned();
+        let (authorization, mut cookies) = (request.headers().get(AUTHORIZATION).cloned(), HeaderMap::new());
         let asked =
             access::Request { client, host: &host, is_encrypted, authorization: authorization.as_ref() };
         for guard in guards {
-            if let Err(refusal) = guard.admit(asked).await {
-                return self.refuse(refusal, &host, request.uri());
+            match guard.admit(asked).await {
+                Ok(()) | Err(Refusal::Unauthorized(_)) if is_preflight => continue,
+                Err(refusal) => return Err(self.refuse(refusal, &host, request.uri()).into()),
+                Ok(()) => {}
+            }
+            match &guard.external {
+                Some(external) if guard.trusts(client) => external.strip(request.headers_mut()),
+                Some(external) => cookies.extend(external.admit(visitor, named, request).await?),
+                None => {}
             }
             if guard.takes_password() {
                 request.headers_mut().remove(AUTHORIZATION);
             }
         }
-        self.errand(visitor, named).run(backend, request).await
+        Ok(cookies)
     }
 
     fn refuse(&self, refusal: Refusal, host: &str, uri: &Uri) -> Answer {
@@ -139,6 +174,8 @@ impl Forwarder {
             edits: &[],
             patience: self.config.response_timeout,
             copies: Vec::new(),
+            limit: None,
+            sticky: None,
         }
     }
 }

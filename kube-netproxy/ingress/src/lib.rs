@@ -4,7 +4,7 @@
 //! keep the routes up to date, serves HTTP/1.1, HTTP/2 and TLS on listeners that the caller opened, and publishes its
 //! addresses in each Ingress's status. With [`Config::gateways`] it also implements the Gateway API.
 //!
-//! It does no rate limiting, and rewrites paths only for Gateway routes, not for Ingresses.
+//! It does no rate limiting. Several proxies serve one cluster as [`Peers`].
 //!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -41,10 +41,12 @@
 //!
 //! # Annotations
 //! - Supported: ingress-nginx's `auth-type: basic` with `auth-secret`, `auth-secret-type` and `auth-realm`;
-//!   `allowlist-source-range`, `whitelist-source-range`, `denylist-source-range` and `satisfy`; and `ssl-redirect` and
-//!   `force-ssl-redirect` of any controller.
-//! - An Ingress with any other access-control annotation of a known controller (client certificates, external
-//!   authentication, middlewares, plugins, snippets), or with an invalid one, fails closed: its rules still match and
+//!   `allowlist-source-range`, `whitelist-source-range`, `denylist-source-range` and `satisfy`; `auth-url` with `auth-signin`,
+//!   `auth-method` and `auth-response-headers`; and `ssl-redirect` and `force-ssl-redirect` of any controller.
+//! - Also ingress-nginx's annotations for regular expressions, rewrites, redirects, body size, timeouts, the backend's
+//!   protocol, CORS and cookie affinity. One with an invalid value is reported and has no effect.
+//! - An Ingress with any other access-control annotation of a known controller (client certificates,
+//!   middlewares, plugins, snippets), or with an invalid one, fails closed: its rules still match and
 //!   return 503.
 //! - A path that a backend might normalize to a protected one (`//admin`, `/x/../admin`, `/%61dmin`) must pass that
 //!   path's access control too.
@@ -74,6 +76,8 @@
 //! |---|---|
 //! | `routes`, `backend` | which endpoints a request goes to |
 //! | `access`, `problems` | access control, and the Events of an Ingress |
+//! | `tuning` | the annotations that are not about access |
+//! | `peers` | several proxies of one cluster |
 //! | `secrets`, `certificates` | TLS Secrets, and certificates by host |
 //! | `forward`, `errand`, `head` | proxying one request |
 //! | `listen`, `doors`, `conversation`, `visitor` | listeners and client connections |
@@ -95,11 +99,13 @@ mod gateway;
 mod head;
 mod listen;
 mod metrics;
+mod peers;
 mod problems;
 mod routes;
 mod secrets;
 #[cfg(test)]
 mod tests;
+mod tuning;
 mod upstream;
 mod visitor;
 mod world;
@@ -111,6 +117,7 @@ pub use config::{Config, Error};
 pub use driver::IngressProxy;
 pub use gateway::{definitions as gateway_definitions, gateway_class};
 pub use metrics::Metrics;
+pub use peers::{Peer, Peers};
 pub use routes::{Found, Routes};
 
 #[cfg(doctest)]

@@ -11,6 +11,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 
 use crate::access::{Guard, readings};
+use crate::tuning::{PathPattern, Tuning};
 use crate::{Backend, Config};
 
 /// The old way to name a class.
@@ -51,9 +52,12 @@ struct WideGuard {
 }
 
 #[derive(Debug, Clone)]
-struct Target {
-    backend: Arc<Backend>,
+pub(crate) struct Target {
+    pub(crate) backend: Arc<Backend>,
     guard: Option<Arc<Guard>>,
+    pub(crate) tuning: Option<Arc<Tuning>>,
+    /// The rule's path, if it is a regular expression.
+    pub(crate) pattern: Option<PathPattern>,
 }
 
 #[derive(Debug)]
@@ -68,10 +72,19 @@ impl Route {
         if self.exact {
             return path == self.path;
         }
+        if let Some(pattern) = &self.target.pattern {
+            return pattern.is_match(path.as_bytes());
+        }
         // By whole elements: `/a` takes `/a` and `/a/b`, but not `/ab`; a slash at the end says nothing.
         let prefix = self.path.trim_end_matches('/');
         path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
+}
+
+/// The class that an Ingress names.
+pub(crate) fn class_of(ingress: &Ingress) -> Option<&str> {
+    let named = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref());
+    named.or_else(|| ingress.metadata.annotations.as_ref()?.get(CLASS_ANNOTATION)).map(String::as_str)
 }
 
 /// The names of the classes that this proxy serves.
@@ -89,11 +102,8 @@ pub(crate) fn served(
     config: &Config,
 ) -> Vec<Arc<Ingress>> {
     let classes = classes(all_classes, config);
-    let is_ours = |ingress: &&Arc<Ingress>| {
-        let named = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref());
-        let old = ingress.metadata.annotations.as_ref().and_then(|all| all.get(CLASS_ANNOTATION));
-        named.or(old).map_or(config.classless, |name| classes.contains(name.as_str()))
-    };
+    let is_ours =
+        |ingress: &&Arc<Ingress>| class_of(ingress).map_or(config.classless, |name| classes.contains(name));
     let mut ours: Vec<_> = ingresses.iter().filter(is_ours).cloned().collect();
     ours.sort_by_key(|ingress| {
         let metadata = &ingress.metadata;
@@ -166,7 +176,7 @@ impl Routes {
         [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get(name?))
     }
 
-    fn target(&self, host: &str, path: &str) -> Option<&Target> {
+    pub(crate) fn target(&self, host: &str, path: &str) -> Option<&Target> {
         let route = self.hosts(host).find_map(|host| host.paths.iter().find(|route| route.takes(path)));
         route.map(|route| &route.target).or_else(|| self.hosts(host).find_map(|host| host.default.as_ref()))
     }

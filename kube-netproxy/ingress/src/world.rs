@@ -1,8 +1,11 @@
 //! What is known of the cluster.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::{Namespace, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
@@ -71,10 +74,8 @@ impl World {
             keep(&self.classes, Source::all::<IngressClass>(client.clone(), seed), changed),
             keep(&self.services, Source::all::<Service>(client.clone(), seed), changed),
             keep(&self.slices, Source::all::<EndpointSlice>(client.clone(), seed), changed),
-            keep(&self.secrets, secrets, changed),
-            futures::future::OptionFuture::from(
-                config.gateways.then(|| self.gateways.follow(client, changed))
-            ),
+            OptionFuture::from((!config.secrets_by_name).then(|| keep(&self.secrets, secrets, changed))),
+            OptionFuture::from(config.gateways.then(|| self.gateways.follow(client, changed))),
         );
     }
 
@@ -84,28 +85,36 @@ impl World {
             self.classes.settled(),
             self.services.settled(),
             self.slices.settled(),
-            self.secrets.settled(),
         );
+        if !config.secrets_by_name {
+            self.secrets.settled().await;
+        }
         if config.gateways {
             self.gateways.settled().await;
         }
     }
 
     /// What follows from Gateways and their routes.
-    pub(crate) fn plan(&self, config: &Config, ports: Ports, known: &mut Known) -> Plan {
+    pub(crate) fn plan(
+        &self,
+        config: &Config,
+        (ports, addresses): (Ports, &[IpAddr]),
+        secret: &dyn Fn(&Key) -> Option<Arc<Secret>>,
+        known: &mut Known,
+    ) -> Plan {
         if !config.gateways {
             return Plan::default();
         }
-        known.read.retain(|key| self.secrets.get(key).is_some());
+        let used = RefCell::new(BTreeSet::new());
         known.patterns.turn();
         let (read, patterns) = (RefCell::new(&mut known.read), RefCell::new(&mut known.patterns));
         let gateways = &self.gateways;
         let http = gateways.http_routes.list();
         let grpc = gateways.grpc_routes.list();
         let routes = http.iter().map(|route| Route::from(&**route));
-        plan(&Scene {
+        let plan = plan(&Scene {
             controller: &config.controller,
-            addresses: &config.addresses,
+            addresses,
             ports,
             has_fronts: config.gateway_endpoint.is_some(),
             now: Timestamp::now(),
@@ -119,8 +128,14 @@ impl World {
             },
             find: &|namespace, name| self.find(namespace, name),
             pattern: &|text| patterns.borrow_mut().get(text),
-            certificate: &|key| read.borrow_mut().one(key, self.secrets.get(key)?.as_ref()),
-        })
+            certificate: &|key| {
+                let secret = secret(key)?;
+                used.borrow_mut().insert(key.clone());
+                read.borrow_mut().one(key, &secret)
+            },
+        });
+        read.borrow_mut().retain(|key| used.borrow().contains(key));
+        plan
     }
 }
 

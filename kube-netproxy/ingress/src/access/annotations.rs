@@ -2,11 +2,18 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use crate::tuning::ANNOTATIONS as TUNING;
+
 /// The prefix of ingress-nginx's annotations.
-pub(super) const NGINX: &str = "nginx.ingress.kubernetes.io/";
+pub(crate) const NGINX: &str = "nginx.ingress.kubernetes.io/";
 
 /// Those of ingress-nginx that a [`Guard`](super::Guard) reads.
-const HONOURED: [&str; 8] = [
+const HONOURED: [&str; 13] = [
+    "auth-url",
+    "auth-method",
+    "auth-signin",
+    "auth-signin-redirect-param",
+    "auth-response-headers",
     "auth-type",
     "auth-secret",
     "auth-secret-type",
@@ -44,7 +51,7 @@ const CONTROLLERS: [&str; 22] = [
 ];
 
 /// A part of the name of an annotation that decides who gets in, or that can: snippets, middlewares and plugins are any code.
-const ACCESS: [&str; 48] = [
+const ACCESS: [&str; 49] = [
     "auth",
     "jwt",
     "oidc",
@@ -71,6 +78,7 @@ const ACCESS: [&str; 48] = [
     "security-group",
     "mtls",
     "verify-client",
+    "proxy-ssl-verify",
     "client-c",
     "clientcert",
     "tls.options",
@@ -96,7 +104,8 @@ const ACCESS: [&str; 48] = [
 ];
 
 /// How names begin that only sound like these.
-const HARMLESS: [&str; 3] = ["cors-", "limit-", "enable-global-auth"];
+const HARMLESS: [&str; 6] =
+    ["cors-", "limit-", "enable-global-auth", "auth-cache-", "auth-keepalive", "proxy-ssl-verify-depth"];
 
 /// Whole prefixes of which every annotation is about access.
 const ACCESS_PREFIXES: [&str; 3] = ["ingress.pomerium.io", "plugins.konghq.com", "configuration.konghq.com"];
@@ -108,6 +117,8 @@ pub(super) enum Meaning {
     Nothing,
     /// One of [`HONOURED`].
     Honoured,
+    /// It is not about access, and the module `tuning` reads it.
+    Tuning,
     /// Plain HTTP is redirected, for the hosts that `spec.tls` names.
     RedirectWithTls,
     /// Plain HTTP is redirected.
@@ -127,6 +138,7 @@ pub(super) fn meaning(key: &str, value: &str) -> Meaning {
         ("ingress.allow-http", _) if is_off => Meaning::Redirect,
         _ if !CONTROLLERS.iter().any(|part| prefix.contains(part)) => Meaning::Nothing,
         _ if key.strip_prefix(NGINX).is_some_and(|name| HONOURED.contains(&name)) => Meaning::Honoured,
+        _ if key.strip_prefix(NGINX).is_some_and(|name| TUNING.contains(&name)) => Meaning::Tuning,
         ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _) if is_off => {
             Meaning::Nothing
         }

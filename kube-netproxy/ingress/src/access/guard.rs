@@ -6,6 +6,7 @@ use std::sync::Arc;
 use http::HeaderValue;
 use ipnet::IpNet;
 
+use super::external::External;
 use super::users::Users;
 use crate::gateway::names;
 
@@ -19,6 +20,7 @@ pub(crate) struct Guard {
     pub(super) allow: Option<Vec<IpNet>>,
     pub(super) deny: Vec<IpNet>,
     pub(super) basic: Option<Basic>,
+    pub(crate) external: Option<External>,
     /// An allowed address or a password is enough.
     pub(super) is_either: bool,
 }
@@ -58,7 +60,16 @@ impl Guard {
 
     /// Whether it keeps somebody out, over HTTPS too.
     pub(crate) fn restricts(&self) -> bool {
-        self.is_closed || self.allow.is_some() || !self.deny.is_empty() || self.basic.is_some()
+        self.is_closed || self.allow.is_some() || !self.deny.is_empty() || self.authenticates()
+    }
+
+    fn authenticates(&self) -> bool {
+        self.basic.is_some() || self.external.is_some()
+    }
+
+    /// Whether a client that was [admitted](Self::admit) needs no external authentication.
+    pub(crate) fn trusts(&self, client: IpAddr) -> bool {
+        self.is_either && self.allow.iter().flatten().any(|range| range.contains(&client.to_canonical()))
     }
 
     /// Whether the header `Authorization` is for the proxy, and not for the backend.
@@ -66,7 +77,7 @@ impl Guard {
         self.basic.is_some()
     }
 
-    /// The redirect comes first, so that nobody is asked for a password in plain text.
+    /// The redirect comes first, so that nobody is asked for a password in plain text. External authentication is left to the caller.
     pub(crate) async fn admit(&self, request: Request<'_>) -> Result<(), Refusal> {
         let client = request.client.to_canonical();
         let is_in = |ranges: &[IpNet]| ranges.iter().any(|range| range.contains(&client));
@@ -77,7 +88,7 @@ impl Guard {
             _ if !request.is_encrypted && is_https_only() => Err(Refusal::PlainHttp),
             _ if is_in(&self.deny) => Err(Refusal::Forbidden),
             (Some(true), _) if self.is_either => Ok(()),
-            (Some(false), basic) if basic.is_none() || !self.is_either => Err(Refusal::Forbidden),
+            (Some(false), _) if !self.authenticates() || !self.is_either => Err(Refusal::Forbidden),
             (_, Some(basic)) if !basic.users.admit(request.authorization).await => {
                 Err(Refusal::Unauthorized(basic.challenge.clone()))
             }

@@ -3,6 +3,7 @@
 //! `annotations` says what an annotation means, `read` makes a [`Guard`] of all that an Ingress has, and `guard` judges a request by it.
 
 mod annotations;
+mod external;
 mod guard;
 mod hash;
 mod md5_crypt;
@@ -13,8 +14,8 @@ mod tests;
 mod users;
 mod watches;
 
-pub(crate) use annotations::restricting;
+pub(crate) use annotations::{NGINX, restricting};
 pub(crate) use guard::{Guard, Refusal, Request};
 pub(crate) use path::{pattern_prefix, readings};
-pub(crate) use read::{Lookup, auth_secret, read};
+pub(crate) use read::{Lookup, auth_secret, invalid, read, value};
 pub(crate) use watches::AuthSecrets;

@@ -10,16 +10,24 @@ use kube::ResourceExt;
 use kube_ctrl_informer::Key;
 
 use super::annotations::{Meaning, NGINX, meaning};
+use super::external::External;
 use super::guard::{Basic, Guard};
 use super::users::{Layout, Users};
+use crate::Found;
 use crate::gateway::written;
 use crate::problems::Problem;
+use crate::routes::class_of;
 
 /// The users in a Secret; none if there is no such Secret.
 pub(crate) type Lookup<'l> = &'l dyn Fn(&Key, Layout) -> Option<Arc<Users>>;
 
 /// The guard of an Ingress; none if everybody may use it.
-pub(crate) fn read(ingress: &Ingress, users: Lookup<'_>, problems: &mut Vec<Problem>) -> Option<Arc<Guard>> {
+pub(crate) fn read(
+    ingress: &Ingress,
+    users: Lookup<'_>,
+    find: &dyn Fn(&str, &str) -> Found,
+    problems: &mut Vec<Problem>,
+) -> Option<Arc<Guard>> {
     let those = |wanted: Meaning| {
         let found = ingress.annotations().iter().filter(|(key, value)| meaning(key, value) == wanted);
         Some(found.map(|(key, _)| key.as_str()).collect::<Vec<_>>().join(", "))
@@ -32,7 +40,7 @@ pub(crate) fn read(ingress: &Ingress, users: Lookup<'_>, problems: &mut Vec<Prob
         Some(keys) => {
             Err(Problem::new("UnsupportedAnnotation", format!("unsupported access annotations: {keys}")))
         }
-        None => honoured(ingress, users, problems),
+        None => honoured(ingress, users, problems).and_then(|guard| with_external(guard, ingress, find)),
     };
     let mut guard = guard.unwrap_or_else(|why| {
         problems.push(Problem::new(why.reason, format!("not served: {}", why.message)));
@@ -40,10 +48,27 @@ pub(crate) fn read(ingress: &Ingress, users: Lookup<'_>, problems: &mut Vec<Prob
     });
     if those(Meaning::Redirect).is_some() {
         guard.https_only = vec![String::new()];
-    } else if those(Meaning::RedirectWithTls).is_some() {
+    } else if those(Meaning::RedirectWithTls).is_some() || redirects_by_default(ingress) {
         guard.https_only = tls_hosts(ingress);
     }
     (!guard.is_open()).then(|| Arc::new(guard))
+}
+
+/// As ingress-nginx does, for those who ask for it by its class.
+fn redirects_by_default(ingress: &Ingress) -> bool {
+    class_of(ingress) == Some("nginx") && value(ingress, "ssl-redirect").is_none()
+}
+
+fn with_external(
+    guard: Guard,
+    ingress: &Ingress,
+    find: &dyn Fn(&str, &str) -> Found,
+) -> Result<Guard, Problem> {
+    let external = External::read(ingress, find)?;
+    if external.is_some() && guard.basic.is_some() && guard.is_either {
+        return Err(invalid("satisfy", "any is not supported with both auth-url and auth-type"));
+    }
+    Ok(Guard { external, ..guard })
 }
 
 /// The Secret with an Ingress's users. One of another namespace is refused, as ingress-nginx does by default.
@@ -54,13 +79,14 @@ pub(crate) fn auth_secret(ingress: &Ingress) -> Option<Key> {
     (namespace == own && !name.is_empty() && name.chars().all(is_name)).then(|| Key::new(namespace, name))
 }
 
-fn value<'i>(ingress: &'i Ingress, name: &str) -> Option<&'i str> {
+/// The value of one of ingress-nginx's annotations.
+pub(crate) fn value<'i>(ingress: &'i Ingress, name: &str) -> Option<&'i str> {
     let wanted = format!("{NGINX}{name}");
     let found = ingress.annotations().iter().find(|(key, _)| key.eq_ignore_ascii_case(&wanted));
     found.map(|(_, value)| value.trim())
 }
 
-fn invalid(name: &str, why: impl std::fmt::Display) -> Problem {
+pub(crate) fn invalid(name: &str, why: impl std::fmt::Display) -> Problem {
     Problem::new("InvalidAnnotation", format!("{NGINX}{name}: {why}"))
 }
 

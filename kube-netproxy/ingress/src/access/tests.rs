@@ -120,7 +120,10 @@ async fn passwords_and_addresses_are_checked() {
 #[tokio::test]
 async fn what_cannot_be_honoured_closes_the_route_and_is_named() {
     for annotations in [
-        &[("auth-url", "http://auth.test")][..],
+        &[("auth-url", "auth.test")][..],
+        &[("auth-url", "http://$cookie_server/")],
+        &[("auth-signin", "http://auth.test")],
+        &[("proxy-ssl-verify", "on")],
         &[("auth-tls-secret", "shop/ca")],
         &[("configuration-snippet", "deny all;")],
         &[("auth-type", "digest"), ("auth-secret", "users")],
@@ -147,8 +150,8 @@ async fn what_cannot_be_honoured_closes_the_route_and_is_named() {
 #[test]
 fn other_annotations_keep_nobody_out() {
     for (key, value, expected) in [
-        ("nginx.ingress.kubernetes.io/proxy-body-size", "8m", Meaning::Ignored),
-        ("nginx.ingress.kubernetes.io/cors-allow-methods", "GET", Meaning::Ignored),
+        ("nginx.ingress.kubernetes.io/proxy-body-size", "8m", Meaning::Tuning),
+        ("nginx.ingress.kubernetes.io/cors-allow-methods", "GET", Meaning::Tuning),
         ("nginx.ingress.kubernetes.io/enable-modsecurity", "false", Meaning::Ignored),
         ("nginx.ingress.kubernetes.io/ssl-redirect", "false", Meaning::Nothing),
         ("traefik.ingress.kubernetes.io/router.entrypoints", "web, websecure", Meaning::Nothing),
@@ -159,8 +162,8 @@ fn other_annotations_keep_nobody_out() {
     ] {
         assert_eq!(meaning(key, value), expected, "{key}");
     }
-    let (_, told) = beside_open("/admin", &[("rewrite-target", "/")]);
-    assert!(told.starts_with("IgnoredAnnotation") && told.contains("rewrite-target"), "{told}");
+    let (_, told) = beside_open("/admin", &[("limit-rps", "1")]);
+    assert!(told.starts_with("IgnoredAnnotation") && told.contains("limit-rps"), "{told}");
     assert!(beside_open("/", &[("auth-url", "x")]).1.contains("RuleConflict"));
 }
 

@@ -1,5 +1,5 @@
-//! The Secrets that Ingresses name for basic authentication. Each has a watch of its own: one for all would keep every Secret of the
-//! cluster in memory, since these have no type of their own.
+//! Secrets with a watch each. Those for basic authentication have no type of their own, so one watch for all would keep every Secret of
+//! the cluster in memory; and a proxy on a worker may not read the TLS Secrets that it does not serve.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -44,6 +44,10 @@ impl AuthSecrets {
         }
         let listed = futures::future::join_all(fresh.iter().map(|secret| secret.settled()));
         let _ = tokio::time::timeout(PATIENCE, listed).await;
+    }
+
+    pub(crate) fn get(&self, key: &Key) -> Option<Arc<Secret>> {
+        self.0.get(key)?.secret.get(key)
     }
 
     /// The same users for as long as the Secret is the same, with the passwords that they have verified.

@@ -63,6 +63,13 @@ impl Front {
             .find(|slice| slice.metadata.name.as_ref() == Some(&self.key.name))
     }
 
+    /// The port at which the slice expects a door on every node.
+    pub(crate) fn socket(&self, door: &Door) -> Option<u16> {
+        let name = format!("port-{}", door.port);
+        let named = self.slice()?.ports.as_ref()?.iter().find(|port| port.name.as_ref() == Some(&name));
+        named?.port?.try_into().ok()
+    }
+
     /// The Service to be applied, unless it is there with these ports.
     pub(crate) fn missing_service(&self, controller: &str, ip: IpAddr) -> Option<Value> {
         let there = self.found.0.as_ref().and_then(|service| service.spec.as_ref()?.ports.as_ref());
@@ -81,12 +88,11 @@ impl Front {
     }
 
     /// The slice to be applied, unless it leads to these sockets, one for each door, or has no Service to belong to.
-    pub(crate) fn missing_slice(&self, ip: IpAddr, sockets: &[u16]) -> Option<Value> {
+    pub(crate) fn missing_slice(&self, ip: IpAddr, endpoints: &Value, sockets: &[u16]) -> Option<Value> {
         let ports: Value = self.doors.keys().zip(sockets).map(|(door, socket)| port(door, *socket)).collect();
-        let endpoints = json!([{"addresses": [ip], "conditions": {"ready": true}}]);
         if self
             .slice()
-            .is_some_and(|there| json!(there.ports) == ports && json!(there.endpoints) == endpoints)
+            .is_some_and(|there| json!(there.ports) == ports && json!(there.endpoints) == *endpoints)
         {
             return None;
         }

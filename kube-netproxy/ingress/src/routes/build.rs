@@ -10,6 +10,7 @@ use crate::Backend;
 use crate::access::{self, Guard, Lookup, pattern_prefix};
 use crate::gateway::written;
 use crate::problems::Problem;
+use crate::tuning::{PathPatterns, Tuning};
 
 impl Routes {
     /// The routes of the Ingresses that are served, and the problems of each.
@@ -18,18 +19,30 @@ impl Routes {
         find: &dyn Fn(&str, &str) -> Found,
         users: Lookup<'_>,
     ) -> (Self, Vec<Vec<Problem>>) {
+        Self::build_with(ingresses, find, users, &mut PathPatterns::default())
+    }
+
+    /// Builds them with the regular expressions of the last time.
+    pub(crate) fn build_with(
+        ingresses: &[Arc<Ingress>],
+        find: &dyn Fn(&str, &str) -> Found,
+        users: Lookup<'_>,
+        patterns: &mut PathPatterns,
+    ) -> (Self, Vec<Vec<Problem>>) {
         let (mut routes, mut all) = (Self::default(), Vec::new());
         for ingress in ingresses {
             let mut problems = Vec::new();
-            let guard = access::read(ingress, users, &mut problems);
+            let guard = access::read(ingress, users, find, &mut problems);
+            let tuning = Tuning::read(ingress, &mut problems).map(Arc::new);
             routes.has_guards |= guard.is_some();
-            Reader { ingress, guard, find, problems: &mut problems }.add_to(&mut routes);
+            Reader { ingress, guard, tuning, patterns, find, problems: &mut problems }.add_to(&mut routes);
             all.push(problems);
         }
         for host in routes.hosts.values_mut() {
             // Stable: of two with the same path the older Ingress's stays first.
             host.paths.sort_by_key(|route| (Reverse(route.path.trim_end_matches('/').len()), !route.exact));
         }
+        patterns.forget_unused();
         (routes, all)
     }
 }
@@ -38,6 +51,8 @@ impl Routes {
 struct Reader<'r> {
     ingress: &'r Ingress,
     guard: Option<Arc<Guard>>,
+    tuning: Option<Arc<Tuning>>,
+    patterns: &'r mut PathPatterns,
     find: &'r dyn Fn(&str, &str) -> Found,
     problems: &'r mut Vec<Problem>,
 }
@@ -65,11 +80,16 @@ impl Reader<'_> {
     }
 
     fn add_path(&mut self, host: &mut Host, name: &str, wanted: &HTTPIngressPath) {
-        let Some(target) = self.target(&wanted.backend) else { return };
+        let Some(mut target) = self.target(&wanted.backend) else { return };
         let path = wanted.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
         let exact = wanted.path_type == "Exact";
+        if !exact && self.tuning.as_ref().is_some_and(|tuning| tuning.has_patterns()) {
+            let compiled = self.patterns.get(path);
+            target.pattern =
+                compiled.map_err(|why| self.problems.push(Problem::new("InvalidPath", why))).ok();
+        }
         // What the pattern was to match would go to a wider rule otherwise.
-        if let Some(prefix) = pattern_prefix(path).filter(|_| !exact) {
+        if let Some(prefix) = pattern_prefix(path).filter(|_| !exact && target.pattern.is_none()) {
             self.guard_all(host, prefix, path.len());
         }
         let is_same = |other: &Route| {
@@ -99,10 +119,16 @@ impl Reader<'_> {
         let Some(wanted) = &wanted.service else {
             self.problems
                 .push(Problem::new("UnsupportedBackend", "only Service backends are supported".to_owned()));
-            return guard.is_some().then(|| Target { backend: Arc::default(), guard });
+            return guard.is_some().then(|| Target {
+                backend: Arc::default(),
+                guard,
+                tuning: None,
+                pattern: None,
+            });
         };
         let (service, slices) = (self.find)(namespace, &wanted.name);
-        let backend = Backend::of(namespace, wanted, service.as_deref(), &slices);
+        let mut backend = Backend::of(namespace, wanted, service.as_deref(), &slices);
+        self.tuning.iter().for_each(|tuning| tuning.adjust(&mut backend));
         if !backend.has_port {
             let message = match service {
                 Some(_) => format!("Service {} not found: it has no such TCP port", backend.name),
@@ -110,6 +136,6 @@ impl Reader<'_> {
             };
             self.problems.push(Problem::new("ServiceNotFound", message));
         }
-        Some(Target { backend: Arc::new(backend), guard })
+        Some(Target { backend: Arc::new(backend), guard, tuning: self.tuning.clone(), pattern: None })
     }
 }

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use http::Request;
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::unconstrained;
 
 use super::{Outcome, Sent};
@@ -26,7 +26,9 @@ fn nobody() -> Context<'static> {
 }
 
 impl Link {
-    pub(super) async fn over(stream: TcpStream) -> hyper::Result<Self> {
+    pub(super) async fn over(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ) -> hyper::Result<Self> {
         let (sender, connection) = Builder::new().writev(false).handshake(TokioIo::new(stream)).await?;
         // Where a task has used up its turn hyper would take its queue for empty, and call the connection free while it is not.
         Ok(Self { sender, connection: Some(Box::pin(unconstrained(connection.with_upgrades()))) })

@@ -8,6 +8,7 @@ mod link;
 mod pool;
 mod send;
 mod sent;
+mod tls;
 
 use http::{Request, Response};
 use hyper::body::Incoming;

@@ -9,19 +9,20 @@ use http::Request;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::link::Link;
-use super::{BoxError, Outcome, Sent};
+use super::{BoxError, Outcome, Sent, tls};
 
 /// Free connections that are kept to each endpoint.
 const KEPT: usize = 256;
 /// Sweeps that a connection outlasts without being used.
 const SWEEPS: u8 = 6;
 
-/// An endpoint, and whether it speaks HTTP/2.
-pub(super) type Peer = (SocketAddr, bool);
+/// An endpoint, whether it speaks HTTP/2, and its server name if it speaks TLS.
+pub(super) type Peer = (SocketAddr, bool, Option<Arc<str>>);
 
 /// A connection to an endpoint.
 pub(super) enum Connection {
@@ -54,9 +55,9 @@ impl Pool {
     }
 
     /// The connection that was used last.
-    pub(super) fn take(&self, peer: Peer) -> Option<Connection> {
+    pub(super) fn take(&self, peer: &Peer) -> Option<Connection> {
         let mut free = self.free.lock();
-        let free = free.get_mut(&peer)?;
+        let free = free.get_mut(peer)?;
         std::iter::from_fn(|| free.pop()).find_map(|(mut one, _)| one.is_open().then_some(one))
     }
 
@@ -68,9 +69,22 @@ impl Pool {
         }
     }
 
-    pub(super) async fn open(&self, (endpoint, is_http2): Peer) -> Result<Connection, BoxError> {
-        let stream = timeout(self.connect_timeout, TcpStream::connect(endpoint)).await??;
+    pub(super) async fn open(&self, peer: &Peer, patience: Option<Duration>) -> Result<Connection, BoxError> {
+        let ((endpoint, is_http2, name), patience) = (peer, patience.unwrap_or(self.connect_timeout));
+        let stream = timeout(patience, TcpStream::connect(endpoint)).await??;
         stream.set_nodelay(true)?;
+        match name {
+            Some(name) => {
+                Self::greet(timeout(patience, tls::connect(stream, name, *is_http2)).await??, *is_http2).await
+            }
+            None => Self::greet(stream, *is_http2).await,
+        }
+    }
+
+    async fn greet(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        is_http2: bool,
+    ) -> Result<Connection, BoxError> {
         if !is_http2 {
             return Ok(Connection::Http1(Link::over(stream).await?));
         }
@@ -128,11 +142,11 @@ mod tests {
     #[tokio::test]
     async fn connections_that_nobody_needs_go() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (pool, peer) = (Pool::new(Duration::MAX), (listener.local_addr().unwrap(), false));
+        let (pool, peer) = (Pool::new(Duration::MAX), (listener.local_addr().unwrap(), false, None));
         for (sweeps, stays) in [(SWEEPS, true), (SWEEPS + 1, false)] {
-            pool.keep(peer, pool.open(peer).await.unwrap());
+            pool.keep(peer.clone(), pool.open(&peer, None).await.unwrap());
             (0..sweeps).for_each(|_| pool.sweep());
-            assert_eq!(pool.take(peer).is_some(), stays);
+            assert_eq!(pool.take(&peer).is_some(), stays);
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Which endpoint gets a request, and when it is sent again.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -17,14 +19,25 @@ impl Pool {
     pub(crate) async fn send(
         self: &Arc<Self>,
         backend: &Backend,
-        mut request: Request<Sent>,
+        request: Request<Sent>,
     ) -> Option<Response<Incoming>> {
-        let mut peers = backend.in_turn().map(|endpoint| (endpoint, backend.http2)).peekable();
-        let first = *peers.peek()?;
+        self.send_to(backend, None, request).await.map(|(response, _)| response)
+    }
+
+    /// Sends a request as [`send`](Self::send) does, but first to the endpoint of this index; also says who has answered.
+    pub(crate) async fn send_to(
+        self: &Arc<Self>,
+        backend: &Backend,
+        first: Option<usize>,
+        mut request: Request<Sent>,
+    ) -> Option<(Response<Incoming>, SocketAddr)> {
+        let peer = |endpoint| (endpoint, backend.http2, backend.tls.clone());
+        let mut peers = backend.beginning_with(first).map(peer).peekable();
+        let first = peers.peek()?;
         if let Some(kept) = self.take(first) {
             let spare = spare(&request);
-            match self.ask(first, kept, request).await {
-                Ok(response) => return Some(response),
+            match self.ask(first.clone(), kept, request).await {
+                Ok(response) => return Some((response, first.0)),
                 Err(mut error) => {
                     tracing::debug!(endpoint = %first.0, error = %error.error(), "request on pooled connection failed");
                     request = error.take_message().or(spare)?;
@@ -32,16 +45,17 @@ impl Pool {
             }
         }
         // Boxed, or every request would carry the room for it.
-        let (peer, connection) = Box::pin(self.reach(peers.collect())).await?;
-        let answer = self.ask(peer, connection, request).await;
-        answer
-            .inspect_err(|error| tracing::debug!(endpoint = %peer.0, error = %error.error(), "upstream request failed"))
-            .ok()
+        let (peer, connection) = Box::pin(self.reach(peers.collect(), backend.connect_timeout)).await?;
+        let (endpoint, answer) = (peer.0, self.ask(peer, connection, request).await);
+        let answer = answer.inspect_err(
+            |error| tracing::debug!(%endpoint, error = %error.error(), "upstream request failed"),
+        );
+        Some((answer.ok()?, endpoint))
     }
 
-    async fn reach(&self, peers: Vec<Peer>) -> Option<(Peer, Connection)> {
+    async fn reach(&self, peers: Vec<Peer>, patience: Option<Duration>) -> Option<(Peer, Connection)> {
         for peer in peers {
-            match self.open(peer).await {
+            match self.open(&peer, patience).await {
                 Ok(connection) => return Some((peer, connection)),
                 Err(error) => tracing::debug!(endpoint = %peer.0, %error, "failed to connect to endpoint"),
             }

@@ -4,7 +4,7 @@ use super::*;
 use crate::gateways::object;
 
 /// A Gateway on port 8080, and a route of it that answers everything with this status.
-fn gateway((name, status): (&str, u16)) -> (Value, Value) {
+pub(crate) fn gateway((name, status): (&str, u16)) -> (Value, Value) {
     let listeners = json!([{"name": "l", "port": 8080, "protocol": "HTTP"}]);
     let filter = json!({"type": "RequestRedirect", "requestRedirect": {"statusCode": status}});
     let route = json!({"parentRefs": [{"name": name}], "rules": [{"filters": [filter]}]});
@@ -14,7 +14,7 @@ fn gateway((name, status): (&str, u16)) -> (Value, Value) {
     )
 }
 
-async fn written(cluster: &Cluster, is_wanted: impl Fn(&Value) -> bool) -> Value {
+pub(crate) async fn written(cluster: &Cluster, is_wanted: impl Fn(&Value) -> bool) -> Value {
     loop {
         let next = cluster.patched().await;
         if is_wanted(&next) {
@@ -24,7 +24,7 @@ async fn written(cluster: &Cluster, is_wanted: impl Fn(&Value) -> bool) -> Value
 }
 
 /// Waits for a Gateway's object, and lets the cluster have it, with a load balancer.
-async fn stored(cluster: &Cluster, kind: &str, gateway: &str, ip: &str) -> Value {
+pub(crate) async fn stored(cluster: &Cluster, kind: &str, gateway: &str, ip: &str) -> Value {
     let name = format!("gateway-{gateway}-");
     let mut one =
         written(cluster, |one| one["kind"] == kind && one["metadata"]["name"].to_string().contains(&name))

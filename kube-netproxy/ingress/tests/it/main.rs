@@ -3,10 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "a failed test panics")]
 
 mod addresses;
+mod annotations;
 mod cluster;
 mod endpoints;
 mod gateways;
 mod limits;
+mod peers;
 mod versions;
 
 use std::convert::Infallible;

@@ -1,0 +1,206 @@
+//! The annotations of ingress-nginx.
+
+use hyper_util::server::conn::auto::Builder as Server;
+use rustls::pki_types::PrivatePkcs8KeyDer;
+
+use super::*;
+
+/// Answers with the request's head and its own port. Below `/auth` it answers with the status in the header `x-status`.
+async fn echo(request: Request<Incoming>, port: u16) -> Result<Response<Full<Bytes>>, hyper::Error> {
+    let (head, body) = request.into_parts();
+    let bytes = body.collect().await?.to_bytes().len();
+    let mut answer = Response::builder();
+    match head.uri.path() {
+        "/slow" => std::future::pending().await,
+        "/auth" => {
+            answer = answer.status(head.headers["x-status"].as_bytes()).header("set-cookie", "session=new");
+            answer = answer.header("x-user", head.headers["x-original-url"].clone());
+        }
+        _ => {}
+    }
+    let text = format!("{:?} {} {:?} {bytes} bytes at {port}", head.version, head.uri, head.headers);
+    Ok(answer.body(Full::from(text)).unwrap())
+}
+
+async fn server(is_tls: bool) -> SocketAddr {
+    let CertifiedKey { cert, signing_key } = generate_simple_self_signed(vec!["pod".to_owned()]).unwrap();
+    let key = PrivatePkcs8KeyDer::from(signing_key.serialize_der()).into();
+    let tls =
+        rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![cert.der().clone()], key);
+    let tls = tokio_rustls::TlsAcceptor::from(Arc::new(tls.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (tls, http) = (tls.clone(), Server::new(TokioExecutor::new()));
+            let service = service_fn(move |request| echo(request, address.port()));
+            tokio::spawn(async move {
+                match is_tls {
+                    true => http.serve_connection(TokioIo::new(tls.accept(stream).await?), service).await,
+                    false => http.serve_connection(TokioIo::new(stream), service).await,
+                }
+            });
+        }
+    });
+    address
+}
+
+/// A proxy of one Ingress of the class `nginx` with this path, to the Service `web`.
+async fn proxy(path: &str, annotations: &[(&str, &str)], endpoints: &[SocketAddr]) -> SocketAddr {
+    let named = |name: &str| json!({"name": name, "namespace": "shop", "uid": name, "resourceVersion": "1"});
+    let slices = endpoints.iter().map(|endpoint| {
+        let mut metadata = named(&endpoint.port().to_string());
+        metadata["labels"] = json!({"kubernetes.io/service-name": "web"});
+        json!({"metadata": metadata, "addressType": "IPv4", "ports": [{"port": endpoint.port()}], "endpoints": [{"addresses": [endpoint.ip()]}]})
+    });
+    let rule = json!({"path": path, "pathType": "ImplementationSpecific", "backend": {"service": {"name": "web", "port": {"number": 80}}}});
+    let rules = ["a.test", "tls.test"].map(|host| json!({"host": host, "http": {"paths": [rule]}}));
+    let mut ingress = json!({"metadata": named("i"), "spec": {"ingressClassName": "nginx", "rules": rules, "tls": [{"hosts": ["tls.test"]}]}});
+    for (name, value) in annotations {
+        ingress["metadata"]["annotations"][format!("nginx.ingress.kubernetes.io/{name}")] = json!(value);
+    }
+    let cluster = Cluster::new([
+        ("/ingresses", vec![ingress]),
+        (
+            "/ingressclasses",
+            vec![
+                json!({"metadata": {"name": "nginx"}, "spec": {"controller": Config::default().controller}}),
+            ],
+        ),
+        ("/services", vec![json!({"metadata": named("web"), "spec": {"ports": [{"port": 80}]}})]),
+        ("/endpointslices", slices.collect()),
+    ]);
+    let proxy = IngressProxy::new(cluster.client(), Config::default()).unwrap();
+    let (mut ready, listener) = (proxy.ready(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(proxy.run(Some(listener), None, CancellationToken::new()));
+    ready.wait_for(|ready| *ready).await.unwrap();
+    address
+}
+
+/// The whole answer to `METHOD TARGET`, followed by header lines and a body.
+async fn exchange(proxy: SocketAddr, request: &str) -> String {
+    let (head, body) = request.split_once("\n\n").unwrap_or((request, ""));
+    let (line, headers) = head.split_once('\n').unwrap_or((head, "accept: */*"));
+    let text = format!("{line} HTTP/1.1\nhost: a.test\nconnection: close\n{headers}\n\n{body}");
+    let (mut stream, mut answer) = (TcpStream::connect(proxy).await.unwrap(), Vec::new());
+    stream.write_all(text.replace('\n', "\r\n").as_bytes()).await.unwrap();
+    // A refused body may end in a reset.
+    let _ = stream.read_to_end(&mut answer).await;
+    String::from_utf8(answer).unwrap()
+}
+
+/// Each request's answer has all these parts, but for those that begin with `!`.
+async fn check(path: &str, annotations: &[(&str, &str)], cases: &[(&str, &[&str])]) {
+    let is_tls = annotations.iter().any(|(name, value)| *name == "backend-protocol" && value.ends_with('S'));
+    let proxy = proxy(path, annotations, &[server(is_tls).await]).await;
+    for (request, parts) in cases {
+        let answer = exchange(proxy, request).await;
+        for part in *parts {
+            let holds = part.strip_prefix('!').map_or(answer.contains(part), |part| !answer.contains(part));
+            assert!(holds, "{annotations:?} {request}: {part} in {answer}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn paths_are_matched_rewritten_and_redirected() {
+    let cases: [(_, &[_]); 5] = [
+        ("GET /APP/x%20y?q=1", &["HTTP/1.1 /x%20y?q=1 ", r#""x-forwarded-prefix": "/app""#]),
+        ("GET /app", &["HTTP/1.1 / "]),
+        ("GET /apple", &[" 404 "]),
+        ("GET /app/../x", &[" 400 "]),
+        ("GET /app/%2e%2e/x", &[" 400 "]),
+    ];
+    check("/app(/|$)(.*)", &[("rewrite-target", "/$2"), ("x-forwarded-prefix", "/app")], &cases).await;
+    check("/v[0-9]+/", &[("use-regex", "true")], &[("GET /v12/a", &[" /v12/a "]), ("GET /vx/", &[" 404 "])])
+        .await;
+    check("/(.*)", &[("rewrite-target", "$1")], &[("GET /http://b.test/", &[" 200 "])]).await;
+    check("/", &[("app-root", "/app")], &[("GET /", &[" 302 ", "location: /app"]), ("GET /a", &[" 200 "])])
+        .await;
+    let moved = [("permanent-redirect", "https://b.test$request_uri"), ("permanent-redirect-code", "308")];
+    check("/", &moved, &[("GET /a?b", &[" 308 ", "location: https://b.test/a?b"])]).await;
+    check("/", &[], &[("GET http://tls.test/a", &[" 308 ", "location: https://tls.test/a"])]).await;
+    check("/", &[("ssl-redirect", "false")], &[("GET http://tls.test/a", &[" 200 "])]).await;
+}
+
+#[tokio::test]
+async fn bodies_times_and_protocols() {
+    let cases: [(_, &[_]); 4] = [
+        ("POST /\ncontent-length: 4\n\nabcd", &["4 bytes"]),
+        ("POST /\ncontent-length: 5\n\nabcde", &[" 413 "]),
+        ("POST /\ntransfer-encoding: chunked\n\n3\nabc\n3\ndef\n0\n\n", &[" 413 "]),
+        ("GET /slow", &[" 504 "]),
+    ];
+    check("/", &[("proxy-body-size", "4")], &cases[..3]).await;
+    check("/", &[("proxy-read-timeout", "1")], &cases[3..]).await;
+    check("/", &[("proxy-body-size", "much")], &[(cases[1].0, &["5 bytes"])]).await;
+    for (protocol, version) in [("HTTPS", "HTTP/1.1 / "), ("GRPC", "HTTP/2.0"), ("GRPCS", "HTTP/2.0")] {
+        let annotations = [("backend-protocol", protocol), ("upstream-vhost", "inner.test")];
+        check("/", &annotations, &[("GET /", &[" 200 ", version, "inner.test"])]).await;
+    }
+}
+
+#[tokio::test]
+async fn only_the_named_origins_may_ask() {
+    let annotations = [("enable-cors", "true"), ("cors-allow-origin", "https://b.test, https://*.c.test")];
+    let cases: [(_, &[_]); 4] = [
+        ("OPTIONS /\norigin: https://b.test", &[" 204 ", "allow-origin: https://b.test", "max-age: 1728000"]),
+        ("GET /\norigin: https://x.c.test", &[" 200 ", "allow-origin: https://x.c.test", "vary: Origin"]),
+        ("GET /\norigin: https://xc.test", &[" 200 ", "!access-control"]),
+        ("GET /\norigin: https://b.test.d.test", &["!access-control"]),
+    ];
+    check("/", &annotations, &cases).await;
+    let guarded = [annotations[0], ("auth-url", "http://web.shop.svc/auth")];
+    check("/", &guarded, &[("OPTIONS /", &[" 204 ", "allow-origin: *"])]).await;
+}
+
+#[tokio::test]
+async fn another_server_decides_who_gets_in() {
+    let (url, user) =
+        (("auth-url", "http://web.shop.svc.cluster.local/auth"), ("auth-response-headers", "X-User"));
+    let cases: [(_, &[_]); 4] = [
+        (
+            "GET /a\nx-status: 202\nx-user: root\nconnection: x-user",
+            &[r#""x-user": "http://a.test/a""#, "!root", "set-cookie: session=new"],
+        ),
+        ("GET /a\nx-status: 401", &[" 401 "]),
+        ("GET /a\nx-status: 403", &[" 403 "]),
+        ("GET /a\nx-status: 302", &[" 500 "]),
+    ];
+    check("/", &[url, user], &cases).await;
+    let location = "location: https://a.test/start?rd=http://a.test%2Fa%3Fb";
+    check(
+        "/",
+        &[url, ("auth-signin", "https://$host/start")],
+        &[("GET /a?b\nx-status: 401", &[" 302 ", location])],
+    )
+    .await;
+    for (range, expected) in [("127.0.0.1", " 200 "), ("192.0.2.1", " 401 ")] {
+        let either = [url, user, ("satisfy", "any"), ("allowlist-source-range", range)];
+        check("/", &either, &[("GET /\nx-status: 401\nx-user: root", &[expected, "!root"])]).await;
+    }
+    let of_the_node = format!("http://{}/auth", server(false).await);
+    for (url, expected) in
+        [(of_the_node.as_str(), " 500 "), ("http://gone.shop.svc/", " 500 "), ("http://$http_host/", " 503 ")]
+    {
+        check("/", &[("auth-url", url)], &[("GET /\nx-status: 200", &[expected])]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_cookie_leads_back_to_its_endpoint() {
+    let annotations =
+        [("affinity", "cookie"), ("session-cookie-name", "route"), ("session-cookie-max-age", "60")];
+    let proxy = proxy("/", &annotations, &[server(false).await, server(false).await]).await;
+    let port = |answer: &str| answer.rsplit(' ').next().unwrap().to_owned();
+    let first = exchange(proxy, "GET /\ncookie: route=stale").await;
+    let cookie = first.lines().find_map(|line| line.strip_prefix("set-cookie: ")).unwrap();
+    let cookie = cookie.strip_suffix("; Path=/; Max-Age=60; HttpOnly").unwrap();
+    for _ in 0..4 {
+        let next = exchange(proxy, &format!("GET /\ncookie: a=b; {cookie}")).await;
+        assert!(port(&next) == port(&first) && !next.contains("set-cookie"), "{next}");
+    }
+    let others = futures::future::join_all((0..8).map(|_| exchange(proxy, "GET /"))).await;
+    assert!(others.iter().any(|other| port(other) != port(&first)), "without it requests are balanced");
+}
