@@ -1,13 +1,18 @@
 //! The whole cluster in one process: each role as the crate has it, in the order in which they need each other.
 
+mod addons;
 mod clean;
 mod cni_plugin;
 mod command;
+mod config_file;
 mod control_plane;
 mod demo_app;
+mod disabled;
 mod dns;
 mod doctor;
+mod encryption;
 mod families;
+mod features;
 mod flags;
 mod group;
 mod host;
@@ -20,7 +25,9 @@ mod lifecycle;
 mod mesh;
 mod metrics;
 mod node;
+mod node_name;
 mod objects;
+mod options;
 mod pod_network;
 mod ranges;
 pub(crate) mod record;
@@ -33,6 +40,7 @@ mod statics;
 mod storage;
 mod store;
 mod summary;
+mod virtual_ips;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -41,12 +49,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::{StateDir, make_private};
-use crate::cli::{Failure, demo, programs, role_logs, roles};
+use crate::cli::{Failure, demo, machine, programs, role_logs, roles};
 pub use command::Command;
 pub use families::SecondFamily;
+pub use features::{Features, Part};
 pub use flags::{Flags, Runtime, Store};
 pub use kubelet_flags::KubeletFlags;
 use lifecycle::Parts;
+pub use options::RoleOptions;
 pub use ranges::TypedRanges;
 
 /// Runs the program `cluster`. Call it first in `main`: the process may have been started as the supervisor of a pod.
@@ -61,7 +71,7 @@ pub fn main() -> ExitCode {
         return program();
     }
     role_logs::keep();
-    let command = <Command as clap::Parser>::parse();
+    let command = config_file::parse::<Command>(std::env::args_os()).unwrap_or_else(|error| error.exit());
     roles::main(|shutdown| command.run(shutdown))
 }
 
@@ -76,6 +86,7 @@ pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failur
     }
     if flags.certificates_only {
         make_private(&flags.data_dir)?;
+        node_name::recall(&flags);
         return identities::write_all(&ranges::remembered(&flags)?.unwrap_or(flags));
     }
     if flags.clean && !flags.data_dir.exists() {
@@ -83,8 +94,11 @@ pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failur
     }
     let _ours = StateDir::open(&flags.data_dir)?;
     if flags.clean {
+        node_name::recall(&flags);
         return clean::clean(&flags).await;
     }
+    node_name::settle(&flags)?;
+    let flags = flags.with_encryption_as_arguments()?;
     let flags = group::seated(flags)?;
     store::check(&flags)?;
     let start = async |parts: &mut Parts, progress: &mut Progress| start(&flags, parts, progress).await;
@@ -94,31 +108,61 @@ pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failur
 /// Starts all parts; the flags with the ranges that are in force.
 async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progress) -> Result<Flags, Failure> {
     progress.say(&summary::greeting(flags));
-    let were_static = !flags.static_pods && statics::retire(flags, &statics::ROLES).await?;
+    if !flags.static_pods {
+        statics::retire(flags, &statics::ROLES).await?;
+    }
     let store = if flags.static_pods { None } else { Some(store::open(flags, parts, progress).await?) };
     let (settled, is_first_start) = ranges::settle(flags, store.as_deref(), progress).await?;
     let flags = &settled;
     host::start(flags, parts, progress).await?;
+    virtual_ips::check(flags)?;
+    control_plane::prepare(flags).await?;
     let control_plane = match store {
-        Some(store) => inside(flags, store, were_static, parts, progress).await?,
+        Some(store) => inside(flags, store, parts, progress).await?,
         None => statics::start(flags, parts, progress).await?,
     };
     join::publish(flags, &control_plane, parts)?;
-    metrics::start(flags, &control_plane, parts, progress).await?;
-    ingress::start(flags, &control_plane, parts, progress).await?;
+    beside_control_plane(flags, &control_plane, parts, progress).await?;
     let admin = control_plane.admin();
-    if is_first_start && !flags.no_demo {
+    // The demo needs a node that takes it, and uses the built-in parts.
+    if is_first_start && !flags.no_demo && !flags.options.has_taints() && flags.features.disable.is_empty() {
         self_check::run(flags, &admin, progress).await;
     }
     progress.say(&summary::summary(flags, &admin).await?);
     Ok(settled)
 }
 
+/// Starts what every machine with an API server runs beside it.
+async fn beside_control_plane(
+    flags: &Flags,
+    control_plane: &control_plane::ControlPlane,
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let (admin, services) = (control_plane.admin(), control_plane.client("system:kube-proxy", &[]));
+    virtual_ips::start(flags, &machine::host_name(), (services, Some(admin.clone())), parts, progress);
+    disabled::from_cluster(flags, &admin).await;
+    encryption::start(flags, admin.clone(), parts);
+    metrics::start(flags, control_plane, parts, progress).await?;
+    ingress::start(flags, control_plane, parts, progress).await?;
+    addons::start(flags, admin, parts)
+}
+
+impl Parts {
+    /// Runs work that cannot fail until it ends, or is dropped at the shutdown.
+    fn beside(&mut self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+        let work = self.shutdown.clone().run_until_cancelled_owned(work);
+        self.spawn(name, async move {
+            work.await;
+            Ok::<_, Failure>(())
+        });
+    }
+}
+
 /// Starts the control plane in this process, and the node.
 async fn inside(
     flags: &Flags,
     store: Arc<dyn kube_store::Store>,
-    were_static: bool,
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<control_plane::ControlPlane, Failure> {
@@ -127,9 +171,6 @@ async fn inside(
         parts.spawn("etcd", serving);
     }
     let control_plane = control_plane::start(flags, store, parts, progress).await?;
-    if were_static {
-        statics::withdraw(&control_plane.admin()).await?;
-    }
     node::start(flags, &control_plane, parts, progress).await?;
     Ok(control_plane)
 }

@@ -17,32 +17,41 @@ pub struct EncryptionFlags {
     /// Whether the EncryptionConfiguration is checked every minute and reloaded when it changes.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encryption_provider_config_automatic_reload: Option<bool>,
+    /// Reload it at this interval instead.
+    #[arg(long, hide = true, value_name = "DURATION")]
+    encryption_provider_config_reload_interval: Option<jiff::SignedDuration>,
     /// Start although some objects cannot be decrypted, to delete them when their key is lost.
     #[arg(long)]
     allow_undecryptable_objects: bool,
 }
 
 impl EncryptionFlags {
+    /// The same flags as `NAME=VALUE`.
+    pub(crate) fn arguments(&self) -> impl Iterator<Item = String> + use<> {
+        let name = "encryption-provider-config";
+        let all = [
+            self.encryption_provider_config.as_ref().map(|file| format!("{name}={}", file.display())),
+            self.encryption_provider_config_automatic_reload
+                .map(|is_on| format!("{name}-automatic-reload={is_on}")),
+            self.encryption_provider_config_reload_interval
+                .map(|time| format!("{name}-reload-interval={time}")),
+            self.allow_undecryptable_objects.then(|| "allow-undecryptable-objects".to_owned()),
+        ];
+        all.into_iter().flatten()
+    }
+
     /// Builds the server with what they say.
     ///
     /// # Errors
     /// If the file makes no sense.
     pub async fn apply(&self, builder: Builder) -> Result<Builder, Failure> {
-        Ok(self.open().await?(builder))
-    }
-
-    /// Reads the file; what [`apply`](Self::apply) does with it.
-    pub(crate) async fn open(&self) -> Result<impl FnOnce(Builder) -> Builder + Send + use<>, Failure> {
-        let mut encryption = None;
-        if let Some(path) = &self.encryption_provider_config {
-            let (read, reloads) =
-                (Encryption::open(path).await?, self.encryption_provider_config_automatic_reload);
-            encryption = Some(if reloads.unwrap_or_default() { read.reloading() } else { read });
-        }
-        let is_lenient = self.allow_undecryptable_objects;
-        Ok(move |builder: Builder| {
-            let builder = if is_lenient { builder } else { builder.require_decryptable() };
-            encryption.into_iter().fold(builder, Builder::encryption)
-        })
+        let builder = if self.allow_undecryptable_objects { builder } else { builder.require_decryptable() };
+        let Some(path) = &self.encryption_provider_config else { return Ok(builder) };
+        let read = Encryption::open(path).await?;
+        Ok(builder.encryption(match self.encryption_provider_config_reload_interval {
+            Some(interval) => read.reloading_every(interval.unsigned_abs()),
+            None if self.encryption_provider_config_automatic_reload == Some(true) => read.reloading(),
+            None => read,
+        }))
     }
 }

@@ -14,6 +14,9 @@ use crate::cli::Failure;
 /// How long the store may take to answer at the start.
 const PATIENCE: Duration = Duration::from_secs(20);
 
+/// How long one read may wait for a quorum before the next is tried.
+const QUORUM_READ: Duration = Duration::from_secs(2);
+
 /// Where objects lie unless somebody says otherwise.
 const PREFIX: &str = "/registry";
 
@@ -77,6 +80,28 @@ impl EtcdFlags {
             PREFIX | "" => store,
             prefix => rooted(store, format!("/{}", prefix.trim_start_matches('/'))).await?,
         })
+    }
+
+    /// Opens the store once it answers a linearizable read, however long that takes.
+    pub(crate) async fn open_with_quorum(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
+        let (config, mut told) = (self.config(urls)?, None);
+        let read = async || {
+            EtcdStore::open(config.clone())
+                .await?
+                .range(RangeRequest::prefix(PREFIX).with_limit(1).keys_only())
+                .await
+        };
+        loop {
+            let why = match tokio::time::timeout(QUORUM_READ, read()).await {
+                Ok(Ok(_)) => return self.open(urls).await,
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "no answer".to_owned(),
+            };
+            if told.replace(why.clone()).as_ref() != Some(&why) {
+                tracing::warn!(why, "waiting for etcd to have quorum");
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
     }
 }
 

@@ -140,14 +140,15 @@ pub async fn grant_dns(admin: &Client) -> Result<(), Failure> {
 }
 
 /// The account that asks the nodes what their pods use.
-pub const METRICS_ACCOUNT: &str = "system:serviceaccount:kube-system:metrics-server";
+pub const METRICS_ACCOUNT: &str = "system:serviceaccount:kube-system:cluster-metrics";
 
 /// Gives that account what it needs, and lets everybody see metrics who may see the pods, as upstream's metrics-server comes with.
+/// The names are not that one's, so that it can be installed and removed.
 ///
 /// # Errors
 /// If the API server refuses it.
 pub async fn grant_metrics(admin: &Client) -> Result<(), Failure> {
-    let name = "system:aggregated-metrics-reader";
+    let name = "cluster:aggregated-metrics-reader";
     let labels =
         ["admin", "edit", "view"].map(|role| (format!("{GROUP}/aggregate-to-{role}"), Value::from("true")));
     let labels: serde_json::Map<_, _> = labels.into_iter().collect();
@@ -161,9 +162,29 @@ pub async fn grant_metrics(admin: &Client) -> Result<(), Failure> {
         json!({"verbs": ["get", "list"], "apiGroups": [""], "resources": ["nodes", "pods"]}),
         json!({"verbs": ["get"], "apiGroups": [""], "resources": ["nodes/proxy"]}),
     ];
-    let account = json!({"kind": "ServiceAccount", "name": "metrics-server", "namespace": "kube-system"});
-    grant(admin, "system:metrics-server", &rules, &account).await?;
+    let account = json!({"kind": "ServiceAccount", "name": "cluster-metrics", "namespace": "kube-system"});
+    grant(admin, "cluster:metrics", &rules, &account).await?;
     until_allowed(admin, METRICS_ACCOUNT, "list", "nodes").await
+}
+
+/// Removes the roles that earlier versions made under the names of upstream's metrics-server, whose own have labels that name it.
+pub(crate) async fn revoke_old_metrics(admin: &Client) -> Result<(), Failure> {
+    let (roles, bindings) = (all::<ClusterRole>(admin), all::<ClusterRoleBinding>(admin));
+    for (api, name) in [
+        (&bindings, "system:metrics-server"),
+        (&roles, "system:metrics-server"),
+        (&roles, "system:aggregated-metrics-reader"),
+    ] {
+        let Some(DynamicObject { metadata, .. }) = api.get_opt(name).await? else { continue };
+        let is_labelled = metadata.labels.iter().flatten().any(|(key, _)| !key.starts_with(GROUP));
+        if !is_labelled && metadata.annotations.is_none() {
+            match api.delete(name, &DeleteParams::default()).await {
+                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                deleted => drop(deleted?),
+            }
+        }
+    }
+    Ok(())
 }
 
 /// What a cache of objects needs.

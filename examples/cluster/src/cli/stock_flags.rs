@@ -36,13 +36,17 @@ pub fn command<F: CommandFactory>(ignored: &[Ignored]) -> Command {
 ///
 /// # Errors
 /// As clap has them, among them the wish for help.
-#[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
 pub fn read<F: CommandFactory + FromArgMatches>(ignored: &[Ignored]) -> Result<F, clap::Error> {
     let matches = command::<F>(ignored).try_get_matches()?;
+    note_ignored(ignored, &matches);
+    F::from_arg_matches(&matches)
+}
+
+#[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
+pub(crate) fn note_ignored(ignored: &[Ignored], matches: &clap::ArgMatches) {
     for (name, reason) in with_logs(ignored).filter(|(name, _)| matches.contains_id(name)) {
         eprintln!("note: --{name} has no effect: {reason}");
     }
-    F::from_arg_matches(&matches)
 }
 
 /// Reads `Name=true` and the like; says on stderr which gates have no effect.

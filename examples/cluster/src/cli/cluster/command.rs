@@ -43,6 +43,9 @@ enum Machines {
     Token(TokenCommand),
     /// Manage the images of the node on this machine.
     Image(image::ImageCommand),
+    /// Encrypt Secrets at rest, or rotate the key. Run it on a control plane node while the cluster is running.
+    #[command(subcommand)]
+    Encryption(super::encryption::EncryptionCommand),
     /// Run only the embedded container runtime, and serve it over CRI to a kubelet of your choice.
     Runtime(Box<runtime::RuntimeCommand>),
     /// Run the cluster, or this machine's node, as a systemd service.
@@ -87,6 +90,8 @@ pub(super) struct JoinFlags {
     pub(super) node_ip: Option<IpAddr>,
     #[command(flatten)]
     pub(super) network: CniFlags,
+    #[command(flatten)]
+    pub(super) options: super::RoleOptions,
     /// The container runtime: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
     #[arg(long, value_name = "RUNTIME")]
     pub(super) runtime: Option<Runtime>,
@@ -140,6 +145,9 @@ impl Command {
                 shutdown.run_until_cancelled(command.run()).await.unwrap_or_else(interrupted)
             }
             Some(Machines::CsiDriver(driver)) => driver.run(shutdown).await,
+            Some(Machines::Encryption(command)) => {
+                shutdown.run_until_cancelled(command.run()).await.unwrap_or(Err("interrupted".into()))
+            }
             Some(Machines::Envtest(command)) => command.run(),
             Some(Machines::Doctor(flags)) => super::doctor::run(*flags).await,
         }

@@ -3,31 +3,28 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use kube::Client;
-use kube_api::auth::{Authentication, AuthorizationMode, RequestHeaders};
+use kube_api::auth::{AuthorizationMode, RequestHeaders};
 use kube_api::node::TlsConnector;
 use kube_api::pki::Pki;
 use kube_api::serve::{FrontProxies, ServeConfig, serve};
 use kube_ctrl::ControllerManager;
 use kube_ctrl::certificates::ServingApprover;
 use kube_ctrl::cloud::{LocalBalancers, ServiceController};
-use kube_ctrl_metrics::MetricsServer;
 use kube_store::Store;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::server::Server;
-use super::{Flags, Parts, identities, join, reports};
+use super::{Flags, Part, Parts, encryption, identities, join, reports, storage};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, rights, scheduler};
-use crate::kubelets::measurements;
 use crate::{Builder, Cluster};
 
 /// The API server with what the other parts need of it.
 pub(super) struct ControlPlane {
     pub(super) api: Server,
     pub(super) pki: Pki,
-    pub(super) metrics: MetricsServer,
 }
 
 impl ControlPlane {
@@ -35,8 +32,7 @@ impl ControlPlane {
     pub(super) fn outside(admin: Client, pki: Pki) -> Result<Self, Failure> {
         // The static pod of the API server reads it.
         identities::kubelet_client(&pki)?;
-        let metrics = MetricsServer::new(kube_ctrl_metrics::Config::default());
-        Ok(Self { api: Server::Outside(admin), pki, metrics })
+        Ok(Self { api: Server::Outside(admin), pki })
     }
 
     /// A client that is this user.
@@ -55,6 +51,12 @@ impl ControlPlane {
     }
 }
 
+/// What comes before the control plane, in this process or as static pods.
+pub(super) async fn prepare(flags: &Flags) -> Result<(), Failure> {
+    encryption::prepare(flags)?;
+    if flags.static_pods { flags.check_options().await } else { Ok(()) }
+}
+
 pub(super) async fn start(
     flags: &Flags,
     store: Arc<dyn Store>,
@@ -62,9 +64,8 @@ pub(super) async fn start(
     progress: &mut Progress,
 ) -> Result<ControlPlane, Failure> {
     let pki = identities::open(flags)?;
-    let metrics = MetricsServer::new(kube_ctrl_metrics::Config::default());
     let kubelets = TlsConnector::new(&identities::kubelet_client(&pki)?, pki.ca_pem())?;
-    let (proxies, builder) = builder(flags, &pki, &metrics).await?;
+    let (proxies, builder) = builder(flags, &pki, store.clone(), parts).await?;
     let cluster = builder.store(store).node_connector(Arc::new(kubelets)).start().await?;
     let (running, shutdown) = (cluster.clone(), parts.shutdown.clone());
     parts.spawn("control plane", async move {
@@ -73,14 +74,14 @@ pub(super) async fn start(
     });
     listen(flags, &pki, proxies, cluster.api(), parts).await?;
     progress.ready("kube-apiserver", &flags.server());
-    let control_plane = ControlPlane { api: Server::Inside(cluster.clone()), pki, metrics };
+    let control_plane = ControlPlane { api: Server::Inside(cluster.clone()), pki };
     grant(flags, &control_plane).await?;
     if flags.authorization_mode.contains(&AuthorizationMode::Rbac) {
         // Given by an earlier version. Here each controller acts as its own account.
         rights::revoke_controllers(&control_plane.admin()).await?;
     }
     controllers(flags, &cluster, &control_plane, parts, progress).await?;
-    scheduler(&cluster, &control_plane, parts, progress).await?;
+    scheduler(flags, &cluster, &control_plane, parts, progress).await?;
     Ok(control_plane)
 }
 
@@ -88,27 +89,32 @@ pub(super) async fn start(
 async fn builder(
     flags: &Flags,
     pki: &Pki,
-    metrics: &MetricsServer,
+    store: Arc<dyn Store>,
+    parts: &mut Parts,
 ) -> Result<(FrontProxies, Builder), Failure> {
     let (proxies, proxy_client) = identities::front_proxy(pki)?;
-    let (mut headers, mut authentication) = (RequestHeaders::default(), Authentication::default());
+    let (mut headers, options) = (RequestHeaders::default(), flags.api_server_options()?);
     headers.allowed_names.push(identities::FRONT_PROXY.into());
-    // With these other machines join.
-    authentication.bootstrap_tokens = true;
-    let (ca, trusted, metrics) = (pki.ca_pem().to_owned(), proxies.clone(), measurements(metrics));
-    let (modes, encryption) = (flags.authorization_mode.clone(), flags.encryption.open().await?);
-    let builder = Cluster::builder().without_controllers().without_scheduler().api_config(|config| {
-        (config.service_cidr, config.pack_objects) = (flags.service_cidr, true);
-        config.secondary_service_cidr = flags.second_family.service_cidr;
-        (config.advertise_address, config.advertise_port) = (flags.advertise_address(), flags.secure_port);
-        config.service_account_key = Some(pki.service_account_key().into());
-    });
-    let builder = builder.api_server(move |api| {
-        let api = encryption(api).aggregated("metrics.k8s.io", "v1beta1", metrics);
-        let api = api.client_authority(ca).front_proxies(&trusted, headers).proxy_client(proxy_client);
-        api.priority_and_fairness().authentication(authentication).authorization(modes)
-    });
-    Ok((proxies, builder))
+    let config = kube_api::Config {
+        service_cidr: flags.service_cidr,
+        secondary_service_cidr: flags.second_family.service_cidr,
+        pack_objects: true,
+        advertise_address: flags.advertise_address(),
+        advertise_port: flags.secure_port,
+        service_account_key: Some(pki.service_account_key().into()),
+        ..options.config()?
+    };
+    let (api, _, audit) = options.apply(kube_api::ApiServer::builder(store).config(config)).await?;
+    let (ca, trusted, shutdown) = (pki.ca_pem().to_owned(), proxies.clone(), parts.shutdown.clone());
+    if let Some(sink) = audit {
+        parts.spawn("audit", async move {
+            shutdown.cancelled().await;
+            sink.flush().await;
+            Ok::<_, Failure>(())
+        });
+    }
+    let api = api.client_authority(ca).front_proxies(&trusted, headers).proxy_client(proxy_client);
+    Ok((proxies, Cluster::builder().without_controllers().without_scheduler().api_server(|_| api)))
 }
 
 /// Gives the parts of a cluster their permissions, which Kubernetes has no roles for.
@@ -157,18 +163,15 @@ async fn controllers(
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let config = kube_ctrl::Config {
-        root_ca: control_plane.pki.ca_pem().into(),
-        cluster_cidr: super::families::joined(&flags.cluster_cidrs()),
-        ..kube_ctrl::Config::default()
-    };
-    super::storage::make_classes(&control_plane.admin()).await?;
+    let settings = flags.controller_options()?.settings;
+    let config = kube_ctrl::Config { root_ca: control_plane.pki.ca_pem().into(), ..settings.config()? };
+    make_classes(flags, &control_plane.admin()).await?;
     let (signer, counted, mut metrics) =
         (identities::signer(&control_plane.pki)?, kube_ctrl::Metrics::default(), Registry::default());
     counted.register(&mut metrics);
     let change = |manager| {
-        let manager = super::storage::with_own(flags, with_addresses(flags.load_balancer_cidr, manager))
-            .counting(counted);
+        let manager =
+            with_volumes(flags, with_addresses(flags, manager)).evicting(settings.rates()).counting(counted);
         reports::serve(("kube-controller-manager", 10257), manager.ready(), metrics, control_plane, parts);
         signer.into_iter().fold(manager, ControllerManager::signing)
     };
@@ -178,20 +181,43 @@ async fn controllers(
 }
 
 /// Adds what a cluster without a cloud needs once: addresses as load balancers, and certificates and volumes for the kubelets of machines that join.
-pub(super) fn with_addresses(range: IpNet, manager: ControllerManager) -> ControllerManager {
-    let manager = manager.with_account("service-controller", move |informers| {
-        ServiceController::new(informers, Arc::new(LocalBalancers::new(informers.get(), range)))
-    });
-    super::storage::with_workers(manager.with_account(join::APPROVER, ServingApprover::new))
+pub(super) fn with_addresses(flags: &Flags, mut manager: ControllerManager) -> ControllerManager {
+    let (range, span) = (flags.load_balancer_cidr, flags.features.load_balancer_range);
+    if flags.features.has(Part::LoadBalancer) {
+        manager = manager.with_account("service-controller", move |informers| {
+            let balancers = match span {
+                Some((first, last)) => LocalBalancers::between(informers.get(), first, last),
+                None => LocalBalancers::new(informers.get(), range),
+            };
+            ServiceController::new(informers, Arc::new(balancers))
+        });
+    }
+    let manager = manager.with_account(join::APPROVER, ServingApprover::new);
+    if flags.features.has(Part::LocalStorage) { storage::with_workers(manager) } else { manager }
+}
+
+/// Adds the provisioners of this machine, unless they are disabled.
+pub(super) fn with_volumes(flags: &Flags, manager: ControllerManager) -> ControllerManager {
+    if flags.features.has(Part::LocalStorage) { storage::with_own(flags, manager) } else { manager }
+}
+
+/// Creates the StorageClasses, unless they are disabled.
+pub(super) async fn make_classes(flags: &Flags, admin: &Client) -> Result<(), Failure> {
+    if flags.features.has(Part::LocalStorage) { storage::make_classes(admin).await } else { Ok(()) }
 }
 
 async fn scheduler(
+    flags: &Flags,
     cluster: &Cluster,
     control_plane: &ControlPlane,
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let (config, mut metrics) = (kube_sched::Config::default(), Registry::default());
+    let settings = flags.options.scheduler()?.settings(Default::default())?;
+    let (mut config, mut metrics) = (settings.scheduler, Registry::default());
+    for extender in settings.extenders {
+        config.extenders.push(kube_sched::Extender::connect(extender).await?);
+    }
     config.metrics.register(&mut metrics);
     let ready = cluster.start_scheduler(config).await?;
     reports::serve(("kube-scheduler", scheduler::PORT), ready, metrics, control_plane, parts);

@@ -12,11 +12,12 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 
 use super::control_plane::{ControlPlane, nth, until};
-use super::{Flags, Parts, objects};
+use super::{Flags, Part, Parts, objects};
 use crate::cli::progress::Progress;
 use crate::cli::rights::DNS_ACCOUNT;
 use crate::cli::{Failure, machine};
 use servers::Servers;
+pub(super) use servers::is_a_machines;
 
 /// The port on the node; port 53 may be somebody else's.
 pub(super) const PORT: u16 = 10053;
@@ -42,6 +43,9 @@ pub(super) async fn start(
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<Option<IpAddr>, Failure> {
+    if !flags.features.has(Part::Dns) {
+        return Ok(address(flags));
+    }
     let node_ip = flags.node_ip();
     if !flags.node_ip_is_primary() {
         progress.say(

@@ -9,7 +9,7 @@ use kube_api::auth::AuthorizationMode;
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::network::mesh::Mode;
 
-use super::{KubeletFlags, SecondFamily, TypedRanges, families};
+use super::{Features, KubeletFlags, RoleOptions, SecondFamily, TypedRanges, families};
 use crate::cli::encryption::EncryptionFlags;
 use crate::cli::etcd::EtcdFlags;
 use crate::cli::machine;
@@ -34,6 +34,18 @@ pub struct Flags {
     /// The kubeconfig to merge the admin credentials into, as the current context [default: DATA_DIR/admin.kubeconfig].
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
+    /// This node's name, which is kept from the first start on [default: the host name].
+    #[arg(long, value_parser = super::node_name::parse, value_name = "NAME")]
+    pub node_name: Option<String>,
+    /// A directory of manifests that are kept applied [default: DATA_DIR/addons].
+    #[arg(long, value_parser = machine::absolute, value_name = "DIR")]
+    pub addons_dir: Option<PathBuf>,
+    /// Built-in parts, and addresses on the LAN.
+    #[command(flatten)]
+    pub features: Features,
+    /// Labels, taints and the arguments of roles.
+    #[command(flatten)]
+    pub options: RoleOptions,
     /// TCP port of the API server, on all addresses.
     #[arg(long, default_value_t = 6443, value_name = "PORT")]
     pub secure_port: u16,
@@ -106,7 +118,7 @@ pub struct Flags {
     pub node_ip: Option<IpAddr>,
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler as static pods from DATA_DIR/manifests, instead of in
     /// this process.
-    #[arg(long, conflicts_with_all = ["store", "nodes", "encryption_provider_config"])]
+    #[arg(long, conflicts_with_all = ["store", "nodes"])]
     pub static_pods: bool,
     /// The address at which other machines reach the API server: machines that join get it, and the server's certificate is for it [default:
     /// --node-ip]. Kubeconfigs name it if it is given, else loopback.

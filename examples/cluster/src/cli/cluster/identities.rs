@@ -42,9 +42,13 @@ pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> 
         &host,
     ];
     let service_ip = nth(flags.service_cidr, 1).ok_or("the Service CIDR has no addresses")?;
-    let ips =
-        [vec![flags.advertise_address()], flags.node_ips(), vec![IpAddr::from([127, 0, 0, 1]), service_ip]]
-            .concat();
+    let ips = [
+        vec![flags.advertise_address()],
+        flags.node_ips(),
+        vec![IpAddr::from([127, 0, 0, 1]), service_ip],
+        Vec::from_iter(flags.features.virtual_ip),
+    ]
+    .concat();
     Ok(pki.server("apiserver", "kube-apiserver", &names, &ips)?)
 }
 

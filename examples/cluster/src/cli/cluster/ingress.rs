@@ -1,114 +1,143 @@
+//! Ingresses and Gateways, on the ports of every machine. One machine of the control plane writes their statuses.
+
+mod classes;
+mod grants;
+mod peers;
+
 use std::io::ErrorKind;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
-use k8s_openapi::api::networking::v1::IngressClass;
-use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{ApiResource, ListParams};
-use kube::core::GroupVersionKind;
-use kube::{Api, Client};
-use kube_netproxy_ingress::{Config, Identity, IngressProxy, gateway_class, gateway_definitions};
+use kube::Client;
+use kube_netproxy_ingress::{Config, Identity, IngressProxy, Peers};
 use prometheus_client::registry::Registry;
-use serde_json::json;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 use super::control_plane::{ControlPlane, until};
-use super::{Flags, Parts, objects, reports};
+use super::group::Seat;
+use super::{Flags, Part, Parts, reports};
 use crate::cli::cores::Cores;
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, machine, rights};
+pub(super) use classes::remove_classes;
+use peers::Roster;
 
-/// Marks the class that Ingresses get which name none.
-const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 /// Where ingress controllers usually show their health and metrics.
 const METRICS_PORT: u16 = 10254;
+/// Where a node delivers what is sent to the addresses of Gateways.
+const GATEWAY_PORTS: RangeInclusive<u16> = 10400..=10911;
 
-/// Serves Ingresses on the machine's own ports, as far as they are to be had.
+/// For HTTP and HTTPS.
+type Listeners = [Option<TcpListener>; 2];
+
+/// Serves on a machine of the control plane.
 pub(super) async fn start(
     flags: &Flags,
     control_plane: &ControlPlane,
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let http = listen(flags.ingress_http_port, progress).await;
-    let https = listen(flags.ingress_https_port, progress).await;
-    if http.is_none() && https.is_none() {
+    let (admin, node) = (control_plane.admin(), machine::host_name());
+    let is_wanted = flags.features.has(Part::Ingress);
+    if is_wanted {
+        grants::routes(&admin).await?;
+    }
+    let Some(listeners) = open(flags, is_wanted, (&admin, &node), parts, progress).await else {
         return Ok(());
-    }
-    let ports: Vec<_> =
-        [&http, &https].into_iter().flatten().filter_map(|one| one.local_addr().ok()).collect();
-    let ports: Vec<_> = ports.iter().map(|address| address.port().to_string()).collect();
-    let admin = control_plane.admin();
-    ingress_class(&admin).await?;
-    if flags.gateway_api {
-        gateway_api(&admin).await?;
-    }
+    };
+    classes::make(flags, &admin).await?;
     let fallback = control_plane.pki.server("ingress", "ingress", &["localhost"], &flags.node_ips())?;
-    let config = Config {
+    let config = config(flags, Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem });
+    if config.gateway_endpoint.is_some() {
+        grants::gateway_addresses(&admin).await?;
+    }
+    let ((peers, following), (has_workers, workers)) =
+        (watch::channel(Peers::default()), watch::channel(None));
+    let roster = Roster {
+        node,
+        addresses: flags.node_ips(),
+        is_seated: Seat::read(&flags.data_dir)?.is_some(),
+        peers,
+        has_workers,
+    };
+    parts.spawn("ingress", roster.run(admin.clone(), parts.shutdown.clone()));
+    let proxy = IngressProxy::new(control_plane.accounts()(rights::INGRESS), config)?.among(following);
+    let (mut metrics, ready, used) = (Registry::default(), proxy.ready(), proxy.secrets());
+    proxy.metrics().register(&mut metrics);
+    reports::serve(("ingress", METRICS_PORT), proxy.ready(), metrics, control_plane, parts);
+    let ports = run(proxy, listeners, parts)?;
+    until(ready).await?;
+    let is_shared = flags.features.has(Part::IngressOnWorkers);
+    parts.beside(
+        "ingress",
+        grants::secrets(admin, if is_shared { used } else { watch::channel(Default::default()).1 }, workers),
+    );
+    progress.ready("ingress", &ports);
+    Ok(())
+}
+
+/// Serves on a worker. It does not wait for the routes, which a control plane of an earlier version does not let it read.
+pub(super) async fn start_on_worker(
+    flags: &Flags,
+    (client, node): (&Client, &str),
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let is_wanted = flags.features.has(Part::Ingress) && flags.features.has(Part::IngressOnWorkers);
+    let Some(listeners) = open(flags, is_wanted, (client, node), parts, progress).await else {
+        return Ok(());
+    };
+    let fallback = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
+    let fallback = Identity { cert_pem: fallback.cert.pem(), key_pem: fallback.signing_key.serialize_pem() };
+    let proxy =
+        IngressProxy::new(client.clone(), Config { secrets_by_name: true, ..config(flags, fallback) })?;
+    progress.ready("ingress", &run(proxy.among(watch::channel(Peers::default()).1), listeners, parts)?);
+    Ok(())
+}
+
+/// The machine's own ports, as far as they are to be had; its node's label says whether any is.
+async fn open(
+    flags: &Flags,
+    is_wanted: bool,
+    (client, node): (&Client, &str),
+    parts: &mut Parts,
+    progress: &mut Progress,
+) -> Option<Listeners> {
+    let [http, https] = if is_wanted { [flags.ingress_http_port, flags.ingress_https_port] } else { [0; 2] };
+    let listeners = [listen(http, progress).await, listen(https, progress).await];
+    let serves = listeners.iter().any(Option::is_some);
+    parts.beside("ingress", peers::label(client.clone(), node.to_owned(), serves));
+    serves.then_some(listeners)
+}
+
+fn config(flags: &Flags, fallback: Identity) -> Config {
+    // Gateways get addresses of their own where load balancers work.
+    let is_endpoint = |ip: &IpAddr| {
+        machine::is_root() && !ip.is_loopback() && ip.is_ipv4() == flags.service_cidr.addr().is_ipv4()
+    };
+    Config {
         classless: true,
         gateways: true,
         announce: true,
-        gateway_endpoint: gateway_endpoint(flags, &admin).await?,
-        addresses: flags.node_ips(),
-        fallback: Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem }),
+        gateway_endpoint: Some(flags.node_ip()).filter(is_endpoint),
+        gateway_ports: Some(GATEWAY_PORTS),
+        fallback: Some(fallback),
         ..Config::default()
-    };
-    let cores = Cores::start("ingress")?;
-    let proxy = IngressProxy::new(control_plane.accounts()(rights::INGRESS), config)?.on(cores.runtimes());
-    let mut metrics = Registry::default();
-    proxy.metrics().register(&mut metrics);
-    reports::serve(("ingress", METRICS_PORT), proxy.ready(), metrics, control_plane, parts);
-    let (ready, served) = (proxy.ready(), proxy.run(http, https, parts.shutdown.clone()));
+    }
+}
+
+/// Says on which ports.
+fn run(proxy: IngressProxy, listeners: Listeners, parts: &mut Parts) -> Result<String, Failure> {
+    let ports = listeners.iter().flatten().filter_map(|one| Some(one.local_addr().ok()?.port().to_string()));
+    let (ports, cores, [http, https]) = (ports.collect::<Vec<_>>(), Cores::start("ingress")?, listeners);
+    let served = proxy.on(cores.runtimes()).run(http, https, parts.shutdown.clone());
     parts.spawn("ingress", async move {
         served.await;
         drop(cores);
         Ok::<_, Failure>(())
     });
-    until(ready).await?;
-    progress.ready("ingress", &format!("port {}", ports.join(" and ")));
-    Ok(())
-}
-
-async fn ingress_class(admin: &Client) -> Result<(), Failure> {
-    let classes = objects::all::<IngressClass>(admin);
-    let known = classes.list(&ListParams::default()).await?.items;
-    let is_default = (!objects::has_default(&known, DEFAULT)).to_string();
-    // New Ingresses get the default class where they name none; those from before have none.
-    let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": Config::default().controller},
-        "metadata": {"name": "cluster", "annotations": {DEFAULT: is_default}}});
-    objects::create(&classes, class).await?;
-    Ok(())
-}
-
-/// Where load balancers work, lets the proxy make one for each Gateway; the address that these lead to.
-async fn gateway_endpoint(flags: &Flags, admin: &Client) -> Result<Option<IpAddr>, Failure> {
-    let ip = flags.node_ip();
-    if !machine::is_root() || ip.is_loopback() || ip.is_ipv4() != flags.service_cidr.addr().is_ipv4() {
-        return Ok(None);
-    }
-    let (version, name) = ("rbac.authorization.k8s.io/v1", "cluster:gateway-addresses");
-    let role = json!({"apiVersion": version, "kind": "ClusterRole", "metadata": {"name": name}, "rules": [
-        {"verbs": ["create", "patch", "delete"], "apiGroups": ["", "discovery.k8s.io"], "resources": ["services", "endpointslices"]}]});
-    let binding = json!({"apiVersion": version, "kind": "ClusterRoleBinding", "metadata": {"name": name},
-        "roleRef": {"kind": "ClusterRole", "name": name},
-        "subjects": [{"kind": "ServiceAccount", "name": rights::INGRESS, "namespace": "kube-system"}]});
-    objects::create(&objects::all::<ClusterRole>(admin), role).await?;
-    objects::create(&objects::all::<ClusterRoleBinding>(admin), binding).await?;
-    let user = format!("system:serviceaccount:kube-system:{}", rights::INGRESS);
-    rights::until_allowed(admin, &user, "create", "services").await?;
-    Ok(Some(ip))
-}
-
-/// Brings the kinds of the Gateway API, as far as they are missing, and a class that is served here.
-async fn gateway_api(admin: &Client) -> Result<(), Failure> {
-    let definitions = objects::all::<CustomResourceDefinition>(admin);
-    for definition in gateway_definitions() {
-        objects::create(&definitions, definition).await?;
-    }
-    let kind = GroupVersionKind::gvk("gateway.networking.k8s.io", "v1", "GatewayClass");
-    let classes = Api::all_with(admin.clone(), &ApiResource::from_gvk_with_plural(&kind, "gatewayclasses"));
-    objects::create(&classes, gateway_class("cluster", &Config::default().controller)).await?;
-    Ok(())
+    Ok(format!("port {}", ports.join(" and ")))
 }
 
 /// Another web server may run on this machine, which is no reason to go without a cluster.

@@ -18,6 +18,22 @@ const FIELDS: [&str; 6] = [
     "systemReserved",
 ];
 
+/// The fields that are not the operator's, each with the way to the same end.
+const RESERVED: [(&str, &str); 12] = [
+    ("port", ": use --kubelet-port"),
+    ("containerRuntimeEndpoint", ": use --runtime"),
+    ("cgroupDriver", ": use --cgroup-driver"),
+    ("address", ""),
+    ("authentication", ""),
+    ("authorization", ""),
+    ("clusterDomain", ""),
+    ("enableServer", ""),
+    ("podLogsDir", ""),
+    ("staticPodPath", ""),
+    ("tlsCertFile", ""),
+    ("tlsPrivateKeyFile", ""),
+];
+
 /// Settings of the kubelets of all machines.
 #[derive(Args, Clone, Debug)]
 #[non_exhaustive]
@@ -77,14 +93,39 @@ impl KubeletFlags {
 
     /// Tells a kubelet.
     pub(super) fn apply(&self, config: &mut kube_node::Config) -> Result<(), Failure> {
+        self.apply_with(&json!({}), config)
+    }
+
+    /// Tells a kubelet, with the fields of this machine's `own` KubeletConfiguration above these. Its name, places and labels stay.
+    pub(super) fn apply_with(&self, own: &Value, config: &mut kube_node::Config) -> Result<(), Failure> {
+        if let Some((field, instead)) = RESERVED.iter().find(|(field, _)| own.get(field).is_some()) {
+            return Err(format!("--kubelet-arg: `cluster` sets {field} itself{instead}").into());
+        }
         let mut document = Value::Object(self.fields());
         (document["apiVersion"], document["kind"]) =
             (json!("kubelet.config.k8s.io/v1beta1"), json!("KubeletConfiguration"));
-        let read = Settings::from_yaml(&document.to_string())?.agent;
-        (config.eviction_hard, config.reserved) = (read.eviction_hard, read.reserved);
-        config.image_gc_high_percent = read.image_gc_high_percent;
-        config.image_gc_low_percent = read.image_gc_low_percent;
-        config.shutdown_grace = read.shutdown_grace;
+        own.as_object().into_iter().flatten().for_each(|(field, value)| document[field] = value.clone());
+        let read = Settings::from_yaml(&document.to_string())?;
+        read.ignored()
+            .iter()
+            .for_each(|(field, reason)| tracing::warn!("kubelet: {field} has no effect: {reason}"));
+        let (read, was) = (read.agent, config.clone());
+        *config = kube_node::Config {
+            cluster_dns: if read.cluster_dns.is_empty() { was.cluster_dns } else { read.cluster_dns.clone() },
+            system_log_dir: read.system_log_dir.clone().and(was.system_log_dir),
+            node_name: was.node_name,
+            node_ips: was.node_ips,
+            labels: was.labels,
+            cluster_domain: was.cluster_domain,
+            root_dir: was.root_dir,
+            log_dir: was.log_dir,
+            container_log_links: was.container_log_links,
+            static_pod_path: was.static_pod_path,
+            static_pod_validator: was.static_pod_validator,
+            credential_providers: was.credential_providers,
+            files: was.files,
+            ..read
+        };
         Ok(())
     }
 }

@@ -1,10 +1,20 @@
+//! The API `metrics.k8s.io`. Every API server answers it itself, so it has no port of its own and no machine that it depends on.
+
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
+use kube::api::DynamicObject;
+use kube::{Client, ResourceExt};
 use kube_api::auth::AuthorizationMode;
 
 use super::control_plane::ControlPlane;
-use super::{Flags, Parts};
-use crate::cli::Failure;
+use super::server::Server;
+use super::{Flags, Part, Parts, objects};
 use crate::cli::progress::Progress;
-use crate::cli::rights::{self, METRICS_ACCOUNT};
+use crate::cli::{Failure, programs, rights};
+
+/// The Service in `kube-system` by which earlier versions led API servers to one machine's process.
+const NAME: &str = "metrics-server";
 
 /// Asks the nodes what their pods use, for `kubectl top` and autoscalers.
 pub(super) async fn start(
@@ -13,15 +23,38 @@ pub(super) async fn start(
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    if flags.authorization_mode.contains(&AuthorizationMode::Rbac) {
-        rights::grant_metrics(&control_plane.admin()).await?;
+    let admin = control_plane.admin();
+    withdraw(&admin).await?;
+    rights::revoke_old_metrics(&admin).await?;
+    if !flags.features.has(Part::MetricsServer) {
+        return Ok(());
     }
-    let client = control_plane.client(METRICS_ACCOUNT, &[]);
-    let running = control_plane.metrics.clone().run(client, parts.shutdown.clone());
-    parts.spawn("metrics", async move {
-        running.await;
-        Ok::<_, Failure>(())
-    });
+    if flags.authorization_mode.contains(&AuthorizationMode::Rbac) {
+        rights::grant_metrics(&admin).await?;
+    }
+    if let Server::Inside(cluster) = &control_plane.api {
+        let scraping = programs::kube_apiserver::serve_metrics(cluster.api(), parts.shutdown.clone()).await;
+        parts.beside("metrics", scraping);
+    }
     progress.ready("metrics", "for kubectl top and autoscalers");
+    Ok(())
+}
+
+/// Removes that Service with its APIService, unless they are those of an installed metrics-server.
+pub(super) async fn withdraw(admin: &Client) -> Result<(), Failure> {
+    let (services, slices) = (
+        objects::namespaced::<Service>(admin, "kube-system"),
+        objects::namespaced::<EndpointSlice>(admin, "kube-system"),
+    );
+    let is_ours = |slice: &DynamicObject| {
+        slice.labels().get("endpointslice.kubernetes.io/managed-by").is_some_and(|by| by == "cluster")
+    };
+    if slices.get_opt(NAME).await?.as_ref().is_some_and(is_ours) {
+        let is_unlabelled = |object: &DynamicObject| object.labels().is_empty();
+        objects::delete_if(&objects::all::<APIService>(admin), "v1beta1.metrics.k8s.io", is_unlabelled)
+            .await?;
+        objects::delete_if(&services, NAME, is_unlabelled).await?;
+        objects::delete_if(&slices, NAME, is_ours).await?;
+    }
     Ok(())
 }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::control_plane::{ControlPlane, until};
 use super::server::Server;
-use super::{Flags, Parts, Runtime, dns, host, hosted, identities, mesh, pod_network};
+use super::{Flags, Part, Parts, Runtime, dns, host, hosted, identities, mesh, pod_network};
 use crate::Node;
 use crate::cli::node_role::{open_cri, serve_kubelet};
 use crate::cli::progress::Progress;
@@ -65,12 +65,12 @@ pub(super) fn first_config(
 ) -> Result<kube_node::Config, Failure> {
     let mut config = agent_config(&flags.data_dir, node, flags.node_ip());
     config.credential_providers = flags.images.credential_providers()?;
-    host::configure(&mut config, flags)?;
     config.labels = has_folders();
-    config.labels.extend(dns_address.map(|_| dns::label()));
+    config.labels.extend(dns_address.filter(|_| flags.features.has(Part::Dns)).map(|_| dns::label()));
     config.cluster_dns = dns_address.into_iter().collect();
     std::fs::create_dir_all(flags.manifests())?;
     config.static_pod_path = Some(flags.manifests());
+    host::configure(&mut config, flags)?;
     Ok(config)
 }
 
@@ -122,7 +122,7 @@ pub(super) fn enforce(
     node: &str,
     parts: &mut Parts,
 ) -> Result<Option<(Gate, watch::Receiver<bool>)>, Failure> {
-    if !machine::is_root() || flags.runtime() == Runtime::Fake {
+    if !host::runs_pods(flags) || !flags.features.has(Part::NetworkPolicy) {
         return Ok(None);
     }
     let dataplane = Arc::new(Nftables::new(kube_netproxy::Config::default())?);
@@ -143,7 +143,7 @@ pub(super) async fn open_runtime(
         Runtime::Embedded => {
             let network = pod_network::embedded(flags, gate).await?;
             let (runtime, images) = flags.images.open_embedded(&flags.data_dir, network).await?;
-            serve_images(images, parts);
+            parts.beside("images", images);
             if flags.static_pods {
                 demo_image::build_roles(runtime.image_store()).await?;
             }
@@ -158,7 +158,7 @@ pub(super) async fn open_runtime(
         Runtime::Cri(socket) => {
             let runtime = open_cri(&socket, flags.cgroup_driver).await?;
             let runtime = pod_network::beside_cri(flags, runtime, gate, parts)?;
-            serve_images(flags.images.beside_cri(&flags.data_dir, &runtime)?, parts);
+            parts.beside("images", flags.images.beside_cri(&flags.data_dir, &runtime)?);
             let info = runtime.info().await?;
             progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));
             if flags.has_built_in_network() {
@@ -170,14 +170,6 @@ pub(super) async fn open_runtime(
             Arc::new(runtime)
         }
     })
-}
-
-fn serve_images(work: impl Future<Output = ()> + Send + 'static, parts: &mut Parts) {
-    let work = parts.shutdown.clone().run_until_cancelled_owned(work);
-    parts.spawn("images", async move {
-        work.await;
-        Ok::<_, Failure>(())
-    });
 }
 
 pub(super) fn agent_config(data_dir: &Path, node: &str, ip: IpAddr) -> kube_node::Config {
@@ -242,12 +234,15 @@ pub(super) async fn proxy(
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
+    if !flags.features.has(Part::KubeProxy) {
+        return Ok(());
+    }
     let config = kube_netproxy::Config {
         node_name: node.into(),
         node_ips: flags.node_ips(),
         cluster_cidrs: flags.cluster_cidrs(),
         service_cidrs: flags.proxied_cidrs(),
-        ..kube_netproxy::Config::default()
+        ..flags.options.proxy()?
     };
     let (dataplane, detail): (Arc<dyn Dataplane>, _) = match machine::is_root() {
         true => (Arc::new(Nftables::new(config.clone())?), "nftables"),

@@ -1,7 +1,7 @@
 //! Objects without their types: each type would bring its whole schema into the program, for a handful of fields.
 
 use k8s_openapi::NamespaceResourceScope;
-use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, Client, Resource};
 use serde_json::Value;
 
@@ -35,6 +35,20 @@ pub(super) async fn put(api: &Api<DynamicObject>, object: Value) -> Result<(), F
         api.patch(name, &PatchParams::default(), &Patch::Merge(&object)).await?;
     }
     Ok(())
+}
+
+/// Deletes the object of this name, if there is one of which `holds` is true.
+pub(super) async fn delete_if(
+    api: &Api<DynamicObject>,
+    name: &str,
+    holds: impl Fn(&DynamicObject) -> bool,
+) -> Result<(), Failure> {
+    let Some(object) = api.get_opt(name).await?.filter(holds) else { return Ok(()) };
+    let same = Preconditions { uid: object.metadata.uid, resource_version: None };
+    match api.delete(name, &DeleteParams::default().preconditions(same)).await {
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+        deleted => Ok(deleted.map(drop)?),
+    }
 }
 
 /// Whether one of these classes is marked as the one for whoever names none. There should be no second.

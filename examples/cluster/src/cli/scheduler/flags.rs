@@ -16,7 +16,7 @@ use crate::cli::{Failure, client, stock_flags};
 /// Assigns pods to nodes.
 #[derive(Parser)]
 #[command(name = "kube-scheduler", version)]
-pub(super) struct Flags {
+pub(crate) struct Flags {
     /// A KubeSchedulerConfiguration, YAML or JSON.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -68,7 +68,7 @@ struct ElectionFlags {
 /// As upstream's, which counts them only without a configuration file.
 #[derive(Args)]
 struct DeprecatedFlags {
-    /// The kubeconfig to reach the API server with. Not used with --config, which names its own.
+    /// The kubeconfig to reach the API server with. Not used with a --config that names its own.
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     /// Requests per second of upstream's client; ours leaves it to the server to limit them. Not used with --config.
@@ -97,7 +97,7 @@ impl Flags {
     }
 
     /// What the file says, or the deprecated flags without one, with what the other flags say.
-    pub(super) fn settings(&self, plugins: Registry) -> Result<Settings, Failure> {
+    pub(crate) fn settings(&self, plugins: Registry) -> Result<Settings, Failure> {
         let registry = self.with_gates(plugins)?;
         let mut settings = match &self.config {
             Some(path) => {
@@ -135,7 +135,9 @@ impl Flags {
 
     /// A client of the API server that the settings name, or of the cluster that this process runs in.
     pub(super) async fn client(&self, settings: &Settings) -> Result<kube::Client, Failure> {
-        client::connect(settings.client_connection.kubeconfig.as_deref(), self.master.as_deref()).await
+        let kubeconfig =
+            settings.client_connection.kubeconfig.as_ref().or(self.deprecated.kubeconfig.as_ref());
+        client::connect(kubeconfig.map(PathBuf::as_path), self.master.as_deref()).await
     }
 }
 

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use flags::Flags;
+pub(crate) use flags::Flags;
 use kube_sched::framework::Registry as Plugins;
 use kube_sched::{Extender, Scheduler, Settings};
 use prometheus_client::registry::Registry;

@@ -21,6 +21,8 @@ const NAME: &str = "kube-dns-node";
 /// More addresses than this no slice may have; the nodes beyond it ask others' servers.
 const MOST: usize = 1000;
 const RETRY: Duration = Duration::from_secs(1);
+/// After this time a slice that somebody has changed or deleted is put right.
+const RESYNC: Duration = Duration::from_secs(30);
 
 /// The machines that serve cluster DNS, by their nodes' names, and whether they are ready.
 type Machines = BTreeMap<String, (IpAddr, bool)>;
@@ -63,8 +65,10 @@ impl Servers {
             json!({"addresses": [address], "nodeName": node, "conditions": {"ready": ready},
                 "hints": {"forNodes": [{"name": node}]}})
         };
-        let endpoints: Vec<_> =
-            [(own, address, true)].into_iter().chain(others).take(MOST).map(endpoint).collect();
+        let mut all: Vec<_> = [(own, address, true)].into_iter().chain(others).take(MOST).collect();
+        // Every machine of the control plane writes it, and all in the same order.
+        all.sort_unstable();
+        let endpoints: Vec<_> = all.into_iter().map(endpoint).collect();
         json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": if address.is_ipv4() { "IPv4" } else { "IPv6" },
             "metadata": {"name": NAME, "labels": {"kubernetes.io/service-name": "kube-dns",
                 "endpointslice.kubernetes.io/managed-by": "cluster"}},
@@ -78,7 +82,7 @@ impl Servers {
         let (mut nodes, mut again) = (Known::of(source, server), None);
         loop {
             let written = self.write(&client, nodes.changed(again).await).await;
-            again = written.is_err().then_some(RETRY);
+            again = Some(if written.is_err() { RETRY } else { RESYNC });
             if let Err(error) = written {
                 tracing::warn!(%error, "failed to record the cluster DNS servers, retrying");
             }
@@ -99,7 +103,7 @@ fn server(node: &Node) -> Option<(IpAddr, bool)> {
 
 /// Whoever writes a node's status must not send others' questions to this machine's own servers, nor write what no slice may have, with
 /// which all others would be refused.
-fn is_a_machines(address: IpAddr) -> bool {
+pub(in crate::cli::cluster) fn is_a_machines(address: IpAddr) -> bool {
     let is_special = match address {
         IpAddr::V4(address) => address.is_link_local(),
         IpAddr::V6(address) => address.is_unicast_link_local() || address.to_ipv4_mapped().is_some(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kube_node::Agent;
 use kube_node::adapter::logind::Logind;
 
-use super::{Flags, Parts, Runtime, doctor, pod_network};
+use super::{Flags, Parts, Runtime, disabled, doctor, pod_network};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, machine, systemd};
 pub(super) use address::{moved, spared};
@@ -23,6 +23,9 @@ pub(super) fn runs_pods(flags: &Flags) -> bool {
 /// Settles the node's address for this process, and makes the machine fit for pods from now on.
 pub(super) async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progress) -> Result<(), Failure> {
     address::start(flags, parts, progress)?;
+    if machine::is_root() {
+        disabled::from_host(flags).await?;
+    }
     if runs_pods(flags) {
         pod_network::settle(flags, progress).await?;
         firewall::start(flags, parts, progress).await;
@@ -34,13 +37,14 @@ pub(super) async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progr
 
 /// What the kubelet of this machine's node is told beside its name and address.
 pub(super) fn configure(config: &mut kube_node::Config, flags: &Flags) -> Result<(), Failure> {
-    flags.kubelet.apply(config)?;
-    config.node_ips = flags.node_ips();
-    (config.kubelet_port, config.webhook_auth) = (flags.kubelet_port, true);
     if runs_pods(flags) {
         config.system_log_dir = Some("/var/log".into());
         paths::configure(config);
     }
+    flags.kubelet.apply_with(&flags.options.kubelet()?.document()?, config)?;
+    flags.options.mark(config);
+    config.node_ips = flags.node_ips();
+    (config.kubelet_port, config.webhook_auth) = (flags.kubelet_port, true);
     Ok(())
 }
 

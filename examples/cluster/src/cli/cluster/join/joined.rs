@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::servers::Servers;
 use super::settings::Settings;
 use crate::cli::cluster::command::JoinFlags;
-use crate::cli::cluster::{Flags, Runtime, record};
+use crate::cli::cluster::{Flags, RoleOptions, Runtime, record};
 use crate::cli::{Failure, client};
 
 const FILE: &str = "joined.json";
@@ -43,6 +43,8 @@ pub(super) struct Joined {
     images: crate::cli::node_role::ImageFlags,
     #[serde(default)]
     no_firewall_rules: bool,
+    #[serde(default)]
+    options: RoleOptions,
     pub(super) settings: Settings,
 }
 
@@ -61,6 +63,7 @@ impl Joined {
             cgroup_driver: None,
             images: Default::default(),
             no_firewall_rules: false,
+            options: RoleOptions::default(),
             settings,
         };
         joined.with(flags)
@@ -77,6 +80,7 @@ impl Joined {
             cgroup_driver: flags.cgroup_driver.map(|driver| driver.to_string()).or(self.cgroup_driver),
             images: flags.images.or(self.images),
             no_firewall_rules: flags.no_firewall_rules.unwrap_or(self.no_firewall_rules),
+            options: flags.options.or(self.options),
             ..self
         }
     }
@@ -127,6 +131,10 @@ impl Joined {
         }
         flags.no_firewall_rules = self.no_firewall_rules;
         let settings = &self.settings;
+        (flags.options, flags.features) = (self.options.clone(), settings.features.clone());
+        if let Some(ports) = settings.ingress_ports {
+            [flags.ingress_http_port, flags.ingress_https_port] = ports;
+        }
         flags.kubelet.inherited.clone_from(&settings.kubelet);
         (flags.cluster_cidr, flags.service_cidr) = (settings.cluster_cidr, settings.service_cidr);
         (flags.second_family.cluster_cidr, flags.second_family.service_cidr) =

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::command::JoinFlags;
 use super::group::{self, Keys, Seat};
 use super::lifecycle::{self, start_again};
-use super::{Flags, Parts, host, metrics, statics};
+use super::{Flags, Parts, beside_control_plane, control_plane, encryption, host, identities, statics};
 use crate::cli::Failure;
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::StateDir;
@@ -70,6 +70,7 @@ async fn as_node(
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
+    flags.options.check_worker()?;
     let (dir, servers) = (&flags.data_dir, joined.servers().await?);
     let identity = discover::identity(&joined, flags, &servers).await?;
     joined.settings = discover::settings(&joined, &identity.client()).await;
@@ -107,17 +108,41 @@ async fn with_control_plane(
     joined.write(dir)?;
     forget_token(flags);
     host::start(&own, parts, progress).await?;
+    if Seat::read(dir)?.is_some_and(|seat| !seat.votes) {
+        encryption::fetch(&own, &identities::admin_of(&own, &joined.server).await?).await?;
+    }
+    control_plane::prepare(&own).await?;
     let control_plane = statics::start(&own, parts, progress).await?;
-    metrics::start(&own, &control_plane, parts, progress).await?;
+    refresh_settings(joined, dir, &control_plane.admin()).await?;
+    beside_control_plane(&own, &control_plane, parts, progress).await?;
     progress.say(&format!("\n  export KUBECONFIG={}", own.kubeconfig().display()));
     Ok(())
+}
+
+/// A machine of the control plane can ask for the cluster's settings only when it runs. If they have changed, it starts again with them.
+async fn refresh_settings(joined: &Joined, dir: &Path, admin: &kube::Client) -> Result<(), Failure> {
+    let mut now = joined.clone();
+    now.settings = discover::settings(joined, admin).await;
+    if now != *joined {
+        now.write(dir)?;
+        if is_typed() {
+            let error = start_again(std::env::args_os().skip(1));
+            tracing::warn!(%error, "failed to restart: the cluster's new settings apply from the next start");
+        }
+    }
+    Ok(())
+}
+
+/// Whether this process is `cluster join`, and not a program that calls it.
+fn is_typed() -> bool {
+    std::env::args_os().nth(1).is_some_and(|first| first == "join")
 }
 
 /// Everybody on the machine, and pods that see its processes, can read what this one was started with, and a token may be good for longer than it
 /// takes to join: the same process goes on without it, from what is written down.
 fn forget_token(flags: &JoinFlags) {
-    // Otherwise nobody has typed it.
-    if flags.token.is_none() || std::env::args_os().nth(1).is_none_or(|first| first != "join") {
+    // It may come from the configuration file.
+    if !is_typed() || !std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--token")) {
         return;
     }
     let error = start_again(["join".into(), "--data-dir".into(), flags.data_dir.clone().into()]);

@@ -14,7 +14,7 @@ use super::joined::Joined;
 use super::servers::Servers;
 use crate::cli::Failure;
 use crate::cli::cluster::node::{Clients, agent_config, around};
-use crate::cli::cluster::{Parts, Runtime, dns, host, pod_network, storage};
+use crate::cli::cluster::{Part, Parts, Runtime, dns, host, ingress, pod_network, storage, virtual_ips};
 use crate::cli::node_role::serve_kubelet_as;
 use crate::cli::progress::Progress;
 
@@ -40,21 +40,21 @@ pub(super) async fn start(
     let clients = Clients { services: client.clone(), policies: client.clone() };
     let (runtime, others) = around(&flags, clients, name, parts, progress).await?;
     let mut config = agent_config(dir, name, flags.node_ip());
-    if flags.node_ip_is_primary() {
+    if flags.node_ip_is_primary() && flags.features.has(Part::Dns) {
         dns::serve(&flags, name, client.clone(), others, parts).await?;
         config.labels.extend([dns::label()]);
     }
     config.credential_providers = flags.images.credential_providers()?;
-    host::configure(&mut config, &flags)?;
     config.labels.extend(storage::worker_labels());
     config.cluster_dns.clone_from(&joined.settings.dns);
     config.cluster_domain.clone_from(&joined.settings.domain);
+    host::configure(&mut config, &flags)?;
     if flags.runtime() == Runtime::Fake {
         config.files = Files::Skip;
     }
     let agent = Agent::new(client.clone(), runtime, Vec::new(), Clock::system(), config)?;
     let agent = host::with_graceful_shutdown(agent.with_local_volumes(storage::local(&flags)), &flags);
-    serve(joined, dir, &agent, client, parts).await?;
+    serve(joined, dir, &agent, client.clone(), parts).await?;
     let (ready, shutdown) = (agent.ready(), parts.shutdown.clone());
     parts.spawn("kubelet", async move {
         agent.run(shutdown).await;
@@ -62,7 +62,8 @@ pub(super) async fn start(
     });
     let state = pod_network::until_up(&flags, ready).await?;
     progress.ready("kubelet", &format!("node {name} {state}"));
-    Ok(())
+    virtual_ips::start(&flags, name, (client.clone(), None), parts, progress);
+    ingress::start_on_worker(&flags, (&client, name), parts, progress).await
 }
 
 /// Keeps the node with an API server that works, and writes down which there are.

@@ -61,6 +61,8 @@ pub(in crate::cli::cluster) fn publish(
         domain: "cluster.local".into(),
         pod_network: Some(flags.pod_network.to_string()),
         kubelet: flags.kubelet.fields(),
+        features: flags.features.clone(),
+        ingress_ports: Some([flags.ingress_http_port, flags.ingress_https_port]),
     };
     let [cluster, kubelet] = settings.objects(&info.server, &shown::first_machine(flags));
     let settings = [cluster, kubelet, shown::proxy(flags)];

@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -20,6 +21,8 @@ use crate::cli::{Failure, reach};
 
 /// How long a server may take to say that it is ready.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// After so many looks without an answer, connections are made anew.
+const OUTAGE: u8 = 2;
 
 /// The API servers of a cluster, of which one is in use.
 #[derive(Clone)]
@@ -28,13 +31,17 @@ pub(super) struct Servers {
     first: Arc<Config>,
     /// With what ends the requests to it.
     used: Arc<Mutex<(Uri, CancellationToken)>>,
+    /// How many looks in a row it has not been ready at.
+    misses: Arc<AtomicU8>,
+    /// The client that has asked it, with its connection.
+    probe: Arc<Mutex<Option<(Uri, Client)>>>,
 }
 
 impl Servers {
     /// Begins with `first`, unless only one of the `others` is ready.
     pub(super) async fn new(first: Config, others: &[String]) -> Self {
         let used = Arc::new(Mutex::new((first.cluster_url.clone(), CancellationToken::new())));
-        let servers = Self { first: Arc::new(first), used };
+        let servers = Self { first: Arc::new(first), used, misses: Arc::default(), probe: Arc::default() };
         servers.look(others).await;
         servers
     }
@@ -49,8 +56,7 @@ impl Servers {
             made = client.as_ref().ok().map(|client| (url.clone(), client.clone()));
             async move {
                 let answer = left.run_until_cancelled(client?.send(request)).await;
-                let answer = answer
-                    .ok_or_else(|| format!("no answer from {url}: failing over to another API server"))??;
+                let answer = answer.ok_or_else(|| format!("no answer from {url}: reconnecting"))??;
                 let end = Box::pin(left.cancelled_owned());
                 Ok::<_, Failure>(answer.map(|body| StreamBody::new(BodyStream::new(body).take_until(end))))
             }
@@ -58,27 +64,34 @@ impl Servers {
         Client::new(tower::service_fn(send), "default")
     }
 
-    /// Leaves the server in use if it is not ready and another one is.
+    /// Leaves the server in use if it is not ready and another one is, and reconnects to one that is back.
     pub(super) async fn look(&self, others: &[String]) {
         let used = self.used.lock().0.clone();
         let mut others: Vec<Uri> = others.iter().filter_map(|url| url.parse().ok()).collect();
         others.push(self.first.cluster_url.clone());
         others.retain(|url| *url != used);
-        if others.is_empty() || self.if_ready(used.clone()).await.is_some() {
+        if self.if_ready(used.clone()).await.is_some() {
+            // After an outage TCP may take minutes to deliver what watches have missed.
+            if self.misses.swap(0, Ordering::Relaxed) >= OUTAGE {
+                std::mem::take(&mut self.used.lock().1).cancel();
+            }
             return;
         }
+        self.misses.store(self.misses.load(Ordering::Relaxed).saturating_add(1), Ordering::Relaxed);
         let asked: FuturesUnordered<_> = others.into_iter().map(|url| self.if_ready(url)).collect();
         if let Some(next) = asked.filter_map(std::future::ready).next().await {
+            self.misses.store(0, Ordering::Relaxed);
             tracing::warn!("the API server at {used} is not ready: failing over to {next}");
             std::mem::replace(&mut *self.used.lock(), (next, CancellationToken::new())).1.cancel();
         }
     }
 
     async fn if_ready(&self, url: Uri) -> Option<Uri> {
-        let (client, request) =
-            (connect(&self.first, &url).ok()?, Request::get("/readyz").body(Body::empty()).ok()?);
+        let kept = self.probe.lock().take_if(|(of, _)| *of == url).map(|(_, client)| client);
+        let client = kept.or_else(|| connect(&self.first, &url).ok())?;
+        let request = Request::get("/readyz").body(Body::empty()).ok()?;
         let answer = tokio::time::timeout(PATIENCE, client.send(request)).await.ok()?.ok()?;
-        answer.status().is_success().then_some(url)
+        answer.status().is_success().then(|| self.probe.lock().insert((url, client)).0.clone())
     }
 }
 
@@ -96,7 +109,7 @@ fn connect(config: &Config, url: &Uri) -> kube::Result<Client> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU16, Ordering};
+    use std::sync::atomic::AtomicU16;
 
     use http_body_util::BodyExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};

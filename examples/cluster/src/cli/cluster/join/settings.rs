@@ -10,13 +10,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::cli::Failure;
-use crate::cli::cluster::{KubeletFlags, families, objects};
+use crate::cli::cluster::{Features, KubeletFlags, families, objects};
 
 const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
 const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
 /// On the first of them, since kubeadm knows nothing of this.
 const BALANCERS: &str = "cluster.local/load-balancer-cidr";
 const WAYS: &str = "cluster.local/pod-network";
+const FEATURES: &str = "cluster.local/features";
+const INGRESS_PORTS: &str = "cluster.local/ingress-ports";
 
 /// Ranges and names.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,6 +37,10 @@ pub(super) struct Settings {
     /// The fields of the `KubeletConfiguration` that are the same on all nodes.
     #[serde(default)]
     pub(super) kubelet: Map<String, Value>,
+    #[serde(default)]
+    pub(super) features: Features,
+    /// For HTTP and HTTPS.
+    pub(super) ingress_ports: Option<[u16; 2]>,
 }
 
 impl Settings {
@@ -65,6 +71,8 @@ impl Settings {
         let own = [
             (BALANCERS, self.load_balancer_cidr.map(|range| range.to_string())),
             (WAYS, self.pod_network.clone()),
+            (FEATURES, Some(json!(self.features).to_string())),
+            (INGRESS_PORTS, self.ingress_ports.map(|ports| json!(ports).to_string())),
         ];
         for (key, value) in own.into_iter().filter_map(|(key, value)| Some((key, value?))) {
             first["metadata"]["annotations"][key] = value.into();
@@ -103,6 +111,11 @@ impl Settings {
             domain: agent["clusterDomain"].as_str().unwrap_or("cluster.local").to_owned(),
             pod_network: annotation(WAYS).cloned(),
             kubelet: KubeletFlags::fields_of(&agent),
+            features: annotation(FEATURES)
+                .map(|text| serde_json::from_str(text))
+                .transpose()?
+                .unwrap_or_default(),
+            ingress_ports: annotation(INGRESS_PORTS).and_then(|text| serde_json::from_str(text).ok()),
         })
     }
 
@@ -118,6 +131,8 @@ impl Settings {
             domain: "cluster.local".into(),
             pod_network: Some("vxlan".into()),
             kubelet: Map::from_iter([("shutdownGracePeriod".into(), "30s".into())]),
+            features: Features { virtual_ip: "192.0.2.100".parse().ok(), ..Features::default() },
+            ingress_ports: Some([80, 0]),
         }
     }
 }

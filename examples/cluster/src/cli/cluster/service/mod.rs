@@ -6,7 +6,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use clap::{Parser, Subcommand};
+use clap::Subcommand;
 use tokio::process::Command;
 
 use super::{Flags, join, record};
@@ -58,7 +58,7 @@ fn installed() -> Result<Option<String>, Failure> {
 }
 
 async fn install(typed: Vec<String>) -> Result<(), Failure> {
-    let flags = Flags::try_parse_from(["cluster".to_owned()].iter().chain(&typed));
+    let flags = super::config_file::for_service(&typed);
     let flags =
         flags.map_err(|error| error.to_string().trim_start_matches("error: ").trim_end().to_owned())?;
     if flags.clean || flags.certificates_only {

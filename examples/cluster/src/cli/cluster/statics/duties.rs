@@ -1,10 +1,8 @@
 //! What a machine does for a cluster without a cloud, which a stock control plane does not know. Of several machines, each makes its own
 //! volumes, and the one with a lease does the rest.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
 use kube_ctrl::ControllerManager;
@@ -13,11 +11,10 @@ use kube_node::identity::ClusterInfo;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::metrics;
 use crate::cli::cluster::control_plane::{self, ControlPlane, until};
 use crate::cli::cluster::group::{LABEL, Seat};
 use crate::cli::cluster::server::Server;
-use crate::cli::cluster::{Flags, Parts, join, objects, storage};
+use crate::cli::cluster::{Flags, Parts, join, metrics, objects};
 use crate::cli::{Failure, reach};
 
 const LEASE: &str = "cluster";
@@ -30,13 +27,12 @@ pub(super) async fn start(
     parts: &mut Parts,
 ) -> Result<(), Failure> {
     let (api, admin) = (control_plane.api.clone(), control_plane.admin());
-    storage::make_classes(&admin).await?;
-    let volumes = storage::with_own(flags, manager(&api));
+    control_plane::make_classes(flags, &admin).await?;
+    let volumes = control_plane::with_volumes(flags, manager(&api));
     let ready = volumes.ready();
     parts.spawn("volumes", volumes.run(parts.shutdown.clone()));
-    let measurements = metrics::listen(flags, control_plane, parts).await?;
     let info = ClusterInfo::new(flags.server(), control_plane.pki.ca_pem());
-    let duties = Duties { api, info, measurements, balancers: flags.load_balancer_cidr };
+    let duties = Duties { api, info, flags: flags.clone() };
     if let Some(seat) = seat {
         let label = Patch::Merge(json!({"metadata": {"labels": {LABEL: ""}}}));
         objects::all::<Node>(&admin).patch(&seat.node, &PatchParams::default(), &label).await?;
@@ -56,8 +52,7 @@ fn manager(api: &Server) -> ControllerManager {
 struct Duties {
     api: Server,
     info: ClusterInfo,
-    measurements: SocketAddr,
-    balancers: IpNet,
+    flags: Flags,
 }
 
 impl Duties {
@@ -81,8 +76,8 @@ impl Duties {
 
     async fn work(&self, until: CancellationToken) -> Result<(), Failure> {
         let admin = self.api.admin();
-        let told = written(|| metrics::publish(&admin, self.measurements, &self.info.ca_pem));
-        let controllers = control_plane::with_addresses(self.balancers, manager(&self.api));
+        let told = written(|| metrics::withdraw(&admin));
+        let controllers = control_plane::with_addresses(&self.flags, manager(&self.api));
         Ok(tokio::join!(until.run_until_cancelled(told), controllers.run(until.clone())).1?)
     }
 }

@@ -37,6 +37,7 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<()
             Some(text) => updated(text, plan.program),
             None => plan.manifest(role)?,
         };
+        let text = crate::cli::cluster::options::amend(text, role, &plan.options)?;
         if known.as_ref() != Some(&text) {
             // The agent never sees half of it.
             let fresh = folder.join(format!(".{role}.yaml"));

@@ -32,6 +32,7 @@ pub(super) struct Plan<'a> {
     pub(super) cluster_cidr: String,
     pub(super) service_cidr: String,
     pub(super) authorization_mode: String,
+    pub(super) options: Vec<crate::cli::cluster::options::Amendment>,
     /// What tells this program from another one.
     pub(super) program: &'a str,
 }
@@ -229,6 +230,7 @@ pub(super) mod tests {
             cluster_cidr: "10.244.0.0/16".to_owned(),
             service_cidr: "10.96.0.0/12".to_owned(),
             authorization_mode: "Node,RBAC".to_owned(),
+            options: Vec::new(),
             program,
         }
     }

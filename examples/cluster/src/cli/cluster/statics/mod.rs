@@ -6,7 +6,6 @@
 mod duties;
 mod folder;
 mod manifests;
-mod metrics;
 
 use std::time::Duration;
 
@@ -21,7 +20,6 @@ use crate::cli::{Failure, client, demo_image, etcd_member, machine, rights};
 pub(super) use folder::retire;
 use manifests::Plan;
 pub(super) use manifests::ROLES;
-pub(super) use metrics::withdraw;
 
 /// How long the control plane may take to answer; a slow machine needs half a minute.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -121,6 +119,7 @@ fn plan<'a>(flags: &'a Flags, host: &'a str, seat: Option<&'a Seat>, program: &'
         cluster_cidr: super::families::joined(&flags.cluster_cidrs()),
         service_cidr: super::families::joined(&flags.service_cidrs()),
         authorization_mode: modes.join(","),
+        options: super::options::amendments(flags),
         program,
     }
 }

@@ -1,12 +1,10 @@
 //! What the command line says.
 
 use std::net::IpAddr;
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use clap::{ArgAction, Parser};
+use clap::Parser;
 use ipnet::IpNet;
 use jiff::{SignedDuration, Timestamp};
 use kube_api::auth::RequestHeaders;
@@ -16,16 +14,10 @@ use kube_api::serve::{ServeConfig, TlsFiles};
 use kube_api::{Builder, Config};
 use kube_store::{MemoryStore, Store};
 
-use super::admission::AdmissionFlags;
 use super::endpoints::EndpointFlags;
-use super::features::FeatureFlags;
-use super::ignored;
-use crate::cli::audit_flags::AuditFlags;
-use crate::cli::deciders::DeciderFlags;
-use crate::cli::encryption::EncryptionFlags;
+use super::{Options, ignored};
 use crate::cli::etcd::EtcdFlags;
 use crate::cli::tls_flags::TlsFlags;
-use crate::cli::users::UserFlags;
 use crate::cli::{Failure, machine, stock_flags};
 
 /// Serves the Kubernetes API. Certificates are made by `cluster`, `kubeadm` or any other tool.
@@ -37,6 +29,9 @@ pub(crate) struct Flags {
     etcd_servers: Vec<String>,
     #[command(flatten)]
     etcd: EtcdFlags,
+    /// Wait for as long as etcd is unreachable or has no quorum, instead of exiting after 20 s.
+    #[arg(long)]
+    wait_for_etcd: bool,
     /// The TCP port to serve on.
     #[arg(long, default_value_t = 6443, value_name = "PORT")]
     pub(crate) secure_port: u16,
@@ -62,47 +57,13 @@ pub(crate) struct Flags {
     #[arg(long, default_value = "10.96.0.0/12", value_delimiter = ',', value_name = "CIDRS")]
     service_cluster_ip_range: Vec<IpNet>,
     #[command(flatten)]
-    pub(crate) features: FeatureFlags,
-    /// Whether webhooks and aggregated API servers are dialed at their endpoint IPs, as is needed on a host without kube-proxy.
-    #[arg(long, value_name = "BOOL", default_value_t = false, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    enable_aggregator_routing: bool,
-    /// The port range for NodePort Services.
-    #[arg(long, default_value = "30000-32767", value_parser = ports, value_name = "FIRST-LAST")]
-    service_node_port_range: RangeInclusive<u16>,
-    /// How long events are kept.
-    #[arg(long, default_value = "1h", value_name = "DURATION")]
-    event_ttl: SignedDuration,
-    #[command(flatten)]
-    pub(crate) users: UserFlags,
-    #[command(flatten)]
-    pub(crate) deciders: DeciderFlags,
-    #[command(flatten)]
-    pub(crate) admission: AdmissionFlags,
-    #[command(flatten)]
     pub(crate) endpoints: EndpointFlags,
-    /// The maximum number of non-mutating requests in flight; 0 for no limit.
-    #[arg(long, default_value_t = 400, value_name = "NUMBER")]
-    max_requests_inflight: usize,
-    /// The maximum number of mutating requests in flight; 0 for no limit.
-    #[arg(long, default_value_t = 200, value_name = "NUMBER")]
-    max_mutating_requests_inflight: usize,
-    /// Whether API Priority and Fairness divides the sum of both in-flight limits, instead of applying each.
-    #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub(crate) enable_priority_and_fairness: bool,
-    /// The timeout of requests other than watches and streams. Shutdown waits as long for requests in flight.
-    #[arg(long, default_value = "1m", value_name = "DURATION")]
-    request_timeout: SignedDuration,
-    /// The minimum timeout in seconds of a watch whose client sets none.
-    #[arg(long, default_value_t = 1800, value_name = "SECONDS")]
-    min_request_timeout: u64,
     /// Requests in flight on one HTTP/2 connection; 0 for the default.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     http2_max_streams_per_connection: u32,
     /// How long requests are still served after the termination signal, while /readyz already fails.
     #[arg(long, default_value = "0s", value_name = "DURATION")]
     pub(crate) shutdown_delay_duration: SignedDuration,
-    #[command(flatten)]
-    pub(crate) audit: AuditFlags,
     /// The client certificate for connections to kubelets, PEM.
     #[arg(long, requires = "kubelet_client_key", value_name = "FILE")]
     kubelet_client_certificate: Option<PathBuf>,
@@ -112,14 +73,6 @@ pub(crate) struct Flags {
     /// The CA of kubelets [default: --client-ca-file].
     #[arg(long, value_name = "FILE")]
     kubelet_certificate_authority: Option<PathBuf>,
-    /// Node address types for connections to kubelets, in order of preference.
-    #[arg(
-        long,
-        default_value = "InternalIP,Hostname,ExternalIP",
-        value_delimiter = ',',
-        value_name = "TYPES"
-    )]
-    kubelet_preferred_address_types: Vec<String>,
     /// The client certificate for connections to aggregated API servers, PEM.
     #[arg(long, requires = "proxy_client_key_file", value_name = "FILE")]
     proxy_client_cert_file: Option<PathBuf>,
@@ -145,7 +98,7 @@ pub(crate) struct Flags {
     #[arg(long, default_value = "X-Remote-Extra-", value_delimiter = ',', value_name = "PREFIXES")]
     requestheader_extra_headers_prefix: Vec<String>,
     #[command(flatten)]
-    pub(crate) encryption: EncryptionFlags,
+    pub(crate) options: Options,
     /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
@@ -153,20 +106,6 @@ pub(crate) struct Flags {
 
 fn read(path: &Path) -> Result<String, Failure> {
     std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()).into())
-}
-
-/// `30000-32767`, `30000+100` or one port.
-fn ports(text: &str) -> Result<RangeInclusive<u16>, String> {
-    let number = |text: &str| text.trim().parse::<u16>().map_err(|error| format!("{text:?}: {error}"));
-    let (first, last) = match (text.split_once('-'), text.split_once('+')) {
-        (Some((first, last)), _) => (number(first)?, number(last)?),
-        (_, Some((first, more))) => {
-            let first = number(first)?;
-            (first, first.saturating_add(number(more)?))
-        }
-        _ => (number(text)?, number(text)?),
-    };
-    if first == 0 || first > last { Err("not a port range".to_owned()) } else { Ok(first..=last) }
 }
 
 impl Flags {
@@ -190,20 +129,10 @@ impl Flags {
         Ok(Config {
             service_cidr,
             secondary_service_cidr: self.service_cluster_ip_range.get(1).copied(),
-            dial_endpoints: self.enable_aggregator_routing,
             advertise_address: self.advertise_address.unwrap_or_else(machine::node_ip),
             advertise_port: self.secure_port,
-            issuer: self.users.issuer(),
-            audiences: self.users.audiences(),
             service_account_key: Some(self.signing_key()?),
-            max_requests_inflight: self.max_requests_inflight,
-            max_mutating_requests_inflight: self.max_mutating_requests_inflight,
-            request_timeout: self.request_timeout.unsigned_abs(),
-            min_watch_timeout: Duration::from_secs(self.min_request_timeout),
-            event_ttl: self.event_ttl.unsigned_abs(),
-            node_ports: self.service_node_port_range.clone(),
-            node_address_types: self.kubelet_preferred_address_types.clone(),
-            ..self.features.config()?
+            ..self.options.config()?
         })
     }
 
@@ -223,6 +152,7 @@ impl Flags {
     pub(crate) async fn store(&self) -> Result<Arc<dyn Store>, Failure> {
         match self.etcd_servers.as_slice() {
             [] => Ok(Arc::new(MemoryStore::new())),
+            urls if self.wait_for_etcd => self.etcd.open_with_quorum(urls).await,
             urls => self.etcd.open(urls).await,
         }
     }
@@ -230,7 +160,7 @@ impl Flags {
     /// How to serve, and with which TLS at first.
     pub(crate) fn serving(&self) -> Result<(ServeConfig, Arc<rustls::ServerConfig>), Failure> {
         let mut config = ServeConfig::default();
-        config.drain = self.request_timeout.unsigned_abs();
+        config.drain = self.options.request_timeout.unsigned_abs();
         if self.http2_max_streams_per_connection > 0 {
             config.max_concurrent_streams = self.http2_max_streams_per_connection;
         }
@@ -306,7 +236,7 @@ mod tests {
         let words = ["kube-apiserver"].into_iter().chain(KUBEADM.split_whitespace());
         let flags = Flags::try_parse_from(words).map_err(|error| error.to_string()).unwrap();
         assert_eq!(flags.etcd_servers, ["https://127.0.0.1:2379"]);
-        assert_eq!(flags.kubelet_preferred_address_types, ["InternalIP", "ExternalIP", "Hostname"]);
+        assert_eq!(flags.options.kubelet_preferred_address_types, ["InternalIP", "ExternalIP", "Hostname"]);
     }
 
     #[test]
@@ -321,15 +251,5 @@ mod tests {
         assert!(missing.is_empty(), "{missing:?}");
         let twice = ignored::FLAGS.iter().find(|(name, _)| own.iter().any(|own| own == name));
         assert_eq!(twice, None, "has an effect and is said to have none");
-    }
-
-    #[test]
-    fn ports_are_a_range() {
-        for (text, range) in [("30000-32767", 30000..=32767), ("30000+9", 30000..=30009), ("80", 80..=80)] {
-            assert_eq!(ports(text), Ok(range), "{text}");
-        }
-        for wrong in ["", "0", "2-1", "a-b", "70000"] {
-            assert!(ports(wrong).is_err(), "{wrong}");
-        }
     }
 }

@@ -6,10 +6,10 @@ mod endpoints;
 mod features;
 mod flags;
 mod ignored;
+mod options;
 pub(crate) mod simulation;
 
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use flags::Flags;
 use jiff::SignedDuration;
@@ -17,10 +17,14 @@ use kube::Client;
 use kube_api::auth::AuthorizationMode;
 use kube_api::serve::serve;
 use kube_api::{ApiServer, User};
+use kube_ctrl_metrics::MetricsServer;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::{Failure, deciders, rights, roles};
+use crate::kubelets::measurements;
+pub(crate) use ignored::FLAGS as IGNORED;
+pub(crate) use options::Options;
 
 /// Cancelled when the server has prepared its end, which it begins at `shutdown`.
 fn drained(api: ApiServer, delay: SignedDuration, shutdown: CancellationToken) -> CancellationToken {
@@ -42,6 +46,19 @@ async fn grant_controllers(api: &ApiServer) {
     }
 }
 
+/// Lets a server answer `metrics.k8s.io`; what scrapes the kubelets for that.
+pub(crate) async fn serve_metrics(
+    api: &ApiServer,
+    shutdown: CancellationToken,
+) -> impl Future<Output = ()> + Send + use<> {
+    let metrics = MetricsServer::new(kube_ctrl_metrics::Config::default());
+    api.add_fallback("metrics.k8s.io", "v1beta1", measurements(&metrics)).await;
+    metrics.run(
+        Client::new(api.as_user(User::new(rights::METRICS_ACCOUNT, ["system:authenticated"])), "default"),
+        shutdown,
+    )
+}
+
 /// Runs the program.
 pub fn main() -> ExitCode {
     let flags = match Flags::read() {
@@ -52,32 +69,22 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
-    let mut builder =
-        ApiServer::builder(flags.store().await?).config(flags.config()?).kinds(flags.features.kinds()?);
-    if flags.enable_priority_and_fairness {
-        builder = builder.priority_and_fairness();
-    }
-    let audit = flags.audit.open()?;
-    if let Some((policy, sink)) = &audit {
-        builder = builder.audit(policy.clone(), Arc::clone(sink));
-    }
-    builder = flags.encryption.apply(builder).await?;
+    let builder = ApiServer::builder(flags.store().await?).config(flags.config()?);
+    let (builder, steps, audit) = flags.options.apply(builder).await?;
     let (config, tls) = flags.serving()?;
-    builder = flags.aggregation(builder, &config)?;
-    builder =
-        builder.pod_security(flags.admission.pod_security()?).admission_config(flags.admission.config());
-    builder = builder.endpoint_reconciler(flags.endpoints.reconciler());
-    let (builder, steps) = flags.deciders.apply(builder)?;
-    let builder = builder.authentication(flags.users.authentication(&steps)?);
+    let builder = flags.aggregation(builder, &config)?.endpoint_reconciler(flags.endpoints.reconciler());
     let (api, _cluster) = flags.simulation.start(builder, flags.nodes()?).await?;
     if deciders::has(&steps, AuthorizationMode::Rbac) {
         // Nobody has to wait for that.
         let api = api.clone();
         tokio::spawn(async move { grant_controllers(&api).await });
     }
+    if flags.options.builtin_metrics {
+        tokio::spawn(serve_metrics(&api, shutdown.clone()).await);
+    }
     let listener = TcpListener::bind((flags.bind_address, flags.secure_port)).await?;
     serve(listener, tls, api.clone(), config, drained(api, flags.shutdown_delay_duration, shutdown)).await;
-    if let Some((_, sink)) = audit {
+    if let Some(sink) = audit {
         sink.flush().await;
     }
     Ok(())

@@ -21,10 +21,18 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cli::health::{Check, Health, master};
 use crate::cli::{Failure, reach, roles};
+pub(crate) use ignored::flags as ignored_flags;
 
 const NAME: &str = "kube-controller-manager";
 /// The port that upstream serves on.
 const PORT: u16 = 10257;
+
+/// The flags that `cluster` passes on.
+#[derive(clap::Parser)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    pub(crate) settings: settings::Settings,
+}
 
 /// Runs the program.
 pub fn main() -> ExitCode {

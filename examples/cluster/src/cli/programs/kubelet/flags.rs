@@ -123,7 +123,7 @@ impl Flags {
     }
 }
 
-fn document(path: &Path) -> Result<Value, Failure> {
+pub(super) fn document(path: &Path) -> Result<Value, Failure> {
     let text = std::fs::read_to_string(path).map_err(|error| format!("open {}: {error}", path.display()))?;
     let document: Value =
         serde_saphyr::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;

@@ -5,6 +5,7 @@ mod flags;
 mod identity;
 mod ignored;
 mod network;
+mod options;
 mod runtime;
 
 use std::process::ExitCode;
@@ -17,6 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cli::state_dir::StateDir;
 use crate::cli::{Failure, demo, pod_validation, roles};
+pub(crate) use ignored::FLAGS as IGNORED;
+pub(crate) use options::Options;
 
 /// Runs the program.
 pub fn main() -> ExitCode {

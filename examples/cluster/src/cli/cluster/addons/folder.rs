@@ -1,0 +1,92 @@
+//! The files of the directory, and their objects.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::SystemTime;
+use std::{fs, io};
+
+use serde_json::Value;
+
+use crate::cli::Failure;
+
+/// The most bytes of one file.
+const LARGEST: u64 = 32 << 20;
+/// How many levels of directories are read, where links may lead in a circle.
+const DEEPEST: usize = 4;
+
+/// By relative path, each with what tells that it has changed.
+pub(super) type Files = BTreeMap<String, (u64, SystemTime)>;
+
+pub(super) fn list(dir: &Path) -> io::Result<Files> {
+    let mut files = Files::new();
+    add(dir, "", &mut files).map(|()| files)
+}
+
+fn add(dir: &Path, prefix: &str, files: &mut Files) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let (path, name) =
+            entry.map(|entry| (entry.path(), entry.file_name().to_string_lossy().into_owned()))?;
+        let is_manifest =
+            [".yaml", ".yml", ".json"].iter().any(|ending| name.to_lowercase().ends_with(ending));
+        if name.starts_with('.') {
+            continue;
+        } else if path.is_dir() && prefix.matches('/').count() < DEEPEST {
+            add(&path, &format!("{prefix}{name}/"), files)?;
+        } else if is_manifest {
+            let metadata =
+                fs::metadata(&path).map_err(|error| io::Error::other(format!("{prefix}{name}: {error}")))?;
+            files.insert(format!("{prefix}{name}"), (metadata.len(), metadata.modified()?));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn objects(path: &Path) -> Result<Vec<Value>, Failure> {
+    if !fs::metadata(path).map(|file| file.is_file() && file.len() <= LARGEST)? {
+        return Err(format!("not a regular file of at most {} MiB", LARGEST >> 20).into());
+    }
+    parse(&fs::read_to_string(path)?)
+}
+
+/// Errors show no lines of the file, which may hold Secrets. The parser's usual budget is too small for the CRDs of large operators.
+fn parse(text: &str) -> Result<Vec<Value>, Failure> {
+    let most = LARGEST as usize;
+    let budget = serde_saphyr::budget! { max_events: most, max_nodes: most / 8, max_documents: 10_000, max_depth: 256 };
+    let options = serde_saphyr::options! { with_snippet: false, budget: budget };
+    let documents =
+        serde_saphyr::from_multiple_with_options::<Value>(text.trim_start_matches('\u{feff}'), options)?;
+    let unpacked = documents.into_iter().filter(|document| !document.is_null()).flat_map(|mut document| {
+        let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
+        let items =
+            document.get_mut("items").and_then(Value::as_array_mut).filter(|_| is_list).map(std::mem::take);
+        items.unwrap_or_else(|| vec![document])
+    });
+    Ok(unpacked.collect())
+}
+
+pub(super) fn describe(object: &Value) -> String {
+    [&object["kind"], &object["metadata"]["name"]].map(|part| part.as_str().unwrap_or("?")).join("/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn documents_and_lists_are_objects() {
+        let text = "\u{feff}---\r\n# nothing\r\n---\r\nkind: A\r\nmetadata: {name: a}\r\n---\r\nkind: List\r\nitems: [{kind: B}, 7]\r\n";
+        assert_eq!(parse(text).unwrap().iter().map(describe).collect::<Vec<_>>(), ["A/a", "B/?", "?/?"]);
+        let error = parse("password: secret\nkind: [").unwrap_err().to_string();
+        assert!(error.contains("line 2") && !error.contains("secret"), "{error}");
+    }
+
+    #[test]
+    fn only_manifests_are_listed() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("more")).unwrap();
+        for name in ["a.yaml", ".a.yaml.swp", "a.yaml~", "README", "more/b.JSON"] {
+            fs::write(dir.path().join(name), "").unwrap();
+        }
+        assert_eq!(list(dir.path()).unwrap().into_keys().collect::<Vec<_>>(), ["a.yaml", "more/b.JSON"]);
+    }
+}

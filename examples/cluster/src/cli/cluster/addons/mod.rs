@@ -1,0 +1,107 @@
+//! A directory of manifests that is kept applied.
+//!
+//! What this machine has applied is noted in its data directory, so that objects go with their manifests, also over a restart.
+
+mod apply;
+mod folder;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kube::Client;
+use tokio::time::{Instant, sleep};
+
+use super::{Flags, Parts, record};
+use crate::cli::{Failure, machine, reach};
+use apply::{Applied, Applier};
+use folder::Files;
+
+const INVENTORY: &str = "addons.json";
+/// After this time, what somebody has changed or deleted is put right.
+const RESYNC: Duration = Duration::from_secs(30);
+/// After this time what has failed is tried again: its CRD, namespace or webhook may have come.
+const RETRY: Duration = Duration::from_secs(4);
+
+/// The objects by UID, each with the name of its file.
+type Inventory = BTreeMap<String, (String, Applied)>;
+
+pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) -> Result<(), Failure> {
+    let dir = flags.addons_dir.clone().unwrap_or_else(|| flags.data_dir.join("addons"));
+    std::fs::create_dir_all(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    let inventory = flags.data_dir.join(INVENTORY);
+    let addons = Addons { admin, applied: record::read(&inventory)?.unwrap_or_default(), dir, inventory };
+    parts.beside("addons", addons.run());
+    Ok(())
+}
+
+struct Addons {
+    admin: Client,
+    dir: PathBuf,
+    inventory: PathBuf,
+    applied: Inventory,
+}
+
+impl Addons {
+    async fn run(mut self) {
+        let (mut seen, mut synced, mut due, mut told) = (None, None, Instant::now(), BTreeSet::new());
+        loop {
+            let files = Some(folder::list(&self.dir).map_err(|error| error.to_string()));
+            // A file that is being saved may be empty for a moment, so only what is seen twice counts.
+            if std::mem::replace(&mut seen, files) == seen && (seen != synced || Instant::now() >= due) {
+                let problems = match &seen {
+                    Some(Ok(files)) => self.sync(files).await,
+                    other => other.iter().filter_map(|listed| listed.clone().err()).collect(),
+                };
+                problems
+                    .difference(&told)
+                    .for_each(|problem| tracing::warn!("{}: {problem}", self.dir.display()));
+                (synced, due) =
+                    (seen.clone(), Instant::now() + if problems.is_empty() { RESYNC } else { RETRY });
+                told = problems;
+            }
+            sleep(machine::POLL).await;
+        }
+    }
+
+    /// Applies all files and deletes what none has any more; what went wrong.
+    async fn sync(&mut self, files: &Files) -> BTreeSet<String> {
+        let (mut applier, mut now, mut problems) =
+            (Applier::new(&self.admin), Inventory::new(), BTreeSet::new());
+        for file in files.keys() {
+            let read = folder::objects(&self.dir.join(file))
+                .map_err(|error| problems.insert(format!("{file}: {error}")));
+            for object in read.unwrap_or_default() {
+                match applier.apply(&object).await {
+                    Ok((uid, applied)) => _ = now.insert(uid, (file.clone(), applied)),
+                    Err(error) => {
+                        _ = problems.insert(format!(
+                            "{file}: {}: {}",
+                            folder::describe(&object),
+                            reach::explained(&*error)
+                        ))
+                    }
+                }
+            }
+        }
+        // An object may have moved into a file that fails.
+        let is_complete = problems.is_empty();
+        for (uid, (file, applied)) in &self.applied {
+            if !now.contains_key(uid)
+                && (!is_complete
+                    || applier
+                        .prune(uid, applied)
+                        .await
+                        .map_err(|error| problems.insert(format!("{file}: {error}")))
+                        .is_err())
+            {
+                now.insert(uid.clone(), (file.clone(), applied.clone()));
+            }
+        }
+        if now != self.applied {
+            problems.extend(record::write(&self.inventory, &now).err().map(|error| error.to_string()));
+            self.applied = now;
+        }
+        problems
+    }
+}
