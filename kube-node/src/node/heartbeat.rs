@@ -108,6 +108,7 @@ impl Heartbeat {
                         tracing::warn!(node = name, %error, "failed to update the node status");
                     }
                     told = None;
+                    wait = wait.min(self.config.status_check / 10);
                 }
             }
             tokio::select! {
