@@ -58,7 +58,10 @@ impl<'a> Applier<'a> {
         };
         let params = PatchParams::apply(MANAGER).force().validation_strict();
         let request = Request::new(&path).patch_metadata(name, &params, &Patch::Apply(object))?;
-        let stored: PartialObjectMeta = self.client.request(request).await?;
+        let stored: PartialObjectMeta = match self.client.request(request).await {
+            Err(kube::Error::Api(status)) => return Err(status.message.into()),
+            stored => stored?,
+        };
         Ok((stored.metadata.uid.unwrap_or_default(), Applied { path, name: name.to_owned() }))
     }
 
