@@ -11,8 +11,8 @@ use super::write::SETTINGS;
 use super::{Error, Manifest, Result, archive, encryption};
 
 const STORE: &str = "store";
-/// Every store of a cluster has it. A stock API server's keys and encodings are others.
-const OUR_KEY: &str = "/registry/core/namespaces/default";
+/// Every store of a cluster has one of them: in this API server's layout, or in a stock one's, which it reads too.
+const KEYS: [&str; 2] = ["/registry/core/namespaces/default", "/registry/namespaces/default"];
 
 /// How to restore.
 #[derive(Clone, Debug)]
@@ -62,11 +62,8 @@ impl Restore {
                 error => error.into(),
             },
         )?;
-        if EmbeddedStore::open(&store, Config::default()).await?.get(OUR_KEY).await?.is_none() {
-            return Err(Error::refused(
-                file,
-                "holds no objects that this cluster can read, as a snapshot of a stock Kubernetes does not",
-            ));
+        if !has_cluster(&store).await? {
+            return Err(Error::refused(file, "holds no Kubernetes cluster below /registry"));
         }
         let by = config.now.as_millisecond().unsigned_abs();
         let bump = move || {
@@ -138,4 +135,9 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(|error| Error::at(file)(error.into()))?
+}
+
+async fn has_cluster(store: &Path) -> Result<bool> {
+    let store = EmbeddedStore::open(store, Config::default()).await?;
+    Ok(store.get(KEYS[0]).await?.or(store.get(KEYS[1]).await?).is_some())
 }

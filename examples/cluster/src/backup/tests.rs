@@ -73,8 +73,8 @@ async fn a_store_on_another_disk_stays_there() {
 #[expect(deprecated, reason = "`age-keygen` still makes X25519 keys by default")]
 async fn only_a_whole_file_of_ours_with_its_key_is_restored() {
     let folder = tempfile::tempdir().unwrap();
-    let [one, stock, empty, key, bad] =
-        ["one", "stock", "empty", "key", "bad"].map(|name| folder.path().join(name));
+    let [one, other, empty, key, bad] =
+        ["one", "other", "empty", "key", "bad"].map(|name| folder.path().join(name));
     let (snapshot, identity) = (cluster(&one, OURS, "first").await, age::x25519::Identity::generate());
     fs::write(&key, format!("\u{feff}# mine\r\n{}\r\n", identity.to_string().expose_secret())).unwrap();
     fs::create_dir(&empty).unwrap();
@@ -85,8 +85,8 @@ async fn only_a_whole_file_of_ours_with_its_key_is_restored() {
     assert!(matches!(Restore::stage(&one.join("sealed"), &empty, &config).await, Err(Error::Key(_))));
     config.identity = Some(key);
 
-    let stock = fs::read(cluster(&stock, "/registry/namespaces/default", "").await).unwrap();
-    let mut wrong = vec![Vec::new(), b"buy milk".to_vec(), stock];
+    let other = fs::read(cluster(&other, "/another/program", "").await).unwrap();
+    let mut wrong = vec![Vec::new(), b"buy milk".to_vec(), other];
     for file in [one.join("plain"), one.join("sealed"), snapshot] {
         Restore::stage(&file, &empty, &config).await.unwrap();
         let mut bytes = fs::read(file).unwrap();

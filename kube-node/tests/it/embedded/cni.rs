@@ -26,6 +26,10 @@ async fn root_the_reference_plugins_pass_the_contract_suite() {
             kind,
             &format!("exec nsenter --net={} {PLUGINS}/{kind}", host.path.display()),
         );
+        // A bridge without an address of its own takes a port's, and older plugins fail CHECK when that port goes.
+        let bridge =
+            format!("--net={} ip link add cni0 address 02:00:00:00:00:01 type bridge", host.path.display());
+        assert!(std::process::Command::new("nsenter").args(bridge.split(' ')).status().unwrap().success());
         let plugin = json!({"type": kind, "capabilities": {"ipRanges": true}, "ipam": {"type": "host-local", "dataDir": dir.path()}});
         let list = json!({"cniVersion": "1.0.0", "name": "net", "plugins": [plugin]});
         std::fs::write(dir.path().join("10.conflist"), list.to_string()).unwrap();

@@ -45,6 +45,7 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<()
             // Or a member that lost its data would found a second cluster.
             text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
         }
+        let text = crate::cli::cluster::options::amend(text, role, &plan.options)?;
         if known.as_ref() != Some(&text) {
             put(folder, role, &text)?;
         }

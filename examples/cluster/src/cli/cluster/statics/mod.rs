@@ -7,7 +7,6 @@ mod admin;
 mod duties;
 mod folder;
 mod manifests;
-mod metrics;
 mod revision;
 
 use std::time::Duration;
@@ -24,7 +23,6 @@ pub(super) use admin::retrying;
 pub(super) use folder::{note_restored, retire};
 use manifests::Plan;
 pub(super) use manifests::{PROGRAM, ROLES};
-pub(super) use metrics::withdraw;
 pub(super) use revision::refresh;
 
 /// How long the control plane may take to answer; a slow machine needs half a minute.
@@ -128,6 +126,7 @@ fn plan<'a>(flags: &'a Flags, host: &'a str, seat: Option<&'a Seat>, program: &'
         cluster_cidr: super::families::joined(&flags.cluster_cidrs()),
         service_cidr: super::families::joined(&flags.service_cidrs()),
         authorization_mode: modes.join(","),
+        options: super::options::amendments(flags),
         program,
     }
 }
