@@ -1,0 +1,40 @@
+//! Standard base64, with padding. Line breaks are skipped, and the unused bits of the last character may be set.
+
+use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine, alphabet};
+
+const LENIENT: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
+);
+
+/// The text is not base64.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("illegal base64 data at input byte {0}")]
+pub struct Error(usize);
+
+/// Decodes a text.
+///
+/// # Errors
+/// At a character outside the alphabet, or if padding is missing or misplaced.
+pub fn decode(text: &str) -> Result<Vec<u8>, Error> {
+    LENIENT.decode(text).or_else(|_| LENIENT.decode(text.replace(['\r', '\n'], ""))).map_err(|_| {
+        let is_foreign = |byte: u8| !byte.is_ascii_alphanumeric() && !b"+/\r\n".contains(&byte);
+        Error(text.bytes().position(is_foreign).unwrap_or(text.len() / 4 * 4))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_breaks_and_unused_bits_are_overlooked() {
+        for text in ["YQ==", "YR==", "Y\r\nQ=\n=\n"] {
+            assert_eq!(decode(text), Ok(b"a".to_vec()), "{text:?}");
+        }
+        for (text, at) in [("YQ", 0), ("YWJjYQ", 4), ("Y Q==", 1), ("-_-_", 0)] {
+            assert_eq!(decode(text), Err(Error(at)), "{text:?}");
+        }
+    }
+}

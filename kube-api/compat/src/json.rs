@@ -1,0 +1,47 @@
+//! JSON from Go programs, which write `null` for an empty list or map and read it as a field that is absent.
+
+use serde::de::DeserializeOwned;
+use serde_json::{Result, Value};
+
+/// Reads a `T` whose fields have defaults, as if no field that is `null` were there.
+///
+/// # Errors
+/// If it is no JSON, or no `T`.
+pub fn from_slice<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
+    from_value(serde_json::from_slice(json)?)
+}
+
+/// [`from_slice`] for JSON that is parsed already.
+///
+/// # Errors
+/// If it is no `T`.
+pub fn from_value<T: DeserializeOwned>(mut value: Value) -> Result<T> {
+    drop_nulls(&mut value);
+    serde_json::from_value(value)
+}
+
+fn drop_nulls(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(drop_nulls);
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[derive(Debug, Default, PartialEq, serde::Deserialize)]
+    #[serde(default)]
+    struct List {
+        items: Vec<List>,
+    }
+
+    #[test]
+    fn null_is_absent_at_any_depth() {
+        let read: List = super::from_slice(br#"{"items": [{"items": null}]}"#).unwrap();
+        assert_eq!(read, List { items: vec![List::default()] });
+    }
+}

@@ -1,0 +1,29 @@
+//! Regular expressions, YAML, JSON and base64 as Kubernetes' Go libraries read them.
+//!
+//! Manifests, CRDs and configuration files are written against Go's behaviour, and Rust's usual crates differ from it in
+//! details that change their meaning. The crate does no I/O and writes no YAML. Go's rules for certificates are in
+//! `kube-api-dial`.
+//!
+//! ```
+//! use kube_api_compat::{regexp::Regex, yaml};
+//!
+//! assert!(!Regex::new(r"^\w+$")?.is_match("größe"));
+//! assert_eq!(yaml::from_str::<Vec<u32>>("[0400, 1_000]")?, [256, 1000]);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! | module | counterpart in Go |
+//! |---|---|
+//! | [`regexp`] | `regexp` |
+//! | [`yaml`] | `sigs.k8s.io/yaml` |
+//! | [`json`] | `null` in `encoding/json` |
+//! | [`base64`] | `StdEncoding` of `encoding/base64` |
+
+pub mod base64;
+pub mod json;
+pub mod regexp;
+pub mod yaml;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,0 +1,111 @@
+//! A tree for serde.
+
+use serde::de::value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer};
+use serde::de::{Deserializer, IntoDeserializer, Visitor};
+
+use super::Error;
+use super::node::{Kind, Node, last_of_each};
+use super::scalar::Scalar;
+
+impl Node {
+    /// Gives an error the line of this node, unless one within it has done so.
+    fn here<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
+        result.map_err(|error| if error.line == 0 { Error { line: self.line, ..error } } else { error })
+    }
+
+    fn items(&self) -> Option<&[Node]> {
+        match &self.kind {
+            Kind::Null => Some(&[]),
+            Kind::List(items) => Some(items),
+            _ => None,
+        }
+    }
+
+    fn entries(&self) -> Option<&[(Node, Node)]> {
+        match &self.kind {
+            Kind::Null => Some(&[]),
+            Kind::Map(entries) => Some(entries),
+            _ => None,
+        }
+    }
+}
+
+fn map<'de>(
+    entries: impl IntoIterator<Item = &'de (Node, Node)>,
+) -> MapDeserializer<'de, impl Iterator<Item = (&'de Node, &'de Node)>, Error> {
+    MapDeserializer::new(entries.into_iter().map(|(key, value)| (key, value)))
+}
+
+impl<'de> IntoDeserializer<'de, Error> for &'de Node {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+impl<'de> Deserializer<'de> for &'de Node {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.here(match &self.kind {
+            Kind::Null => visitor.visit_unit(),
+            Kind::Scalar(text, Scalar::Text | Scalar::Merge) => visitor.visit_str(text),
+            Kind::Scalar(_, Scalar::Bool(value)) => visitor.visit_bool(*value),
+            Kind::Scalar(_, Scalar::Int(value)) => visitor.visit_i64(*value),
+            Kind::Scalar(_, Scalar::Uint(value)) => visitor.visit_u64(*value),
+            Kind::Scalar(_, Scalar::Float(value)) if value.is_finite() => visitor.visit_f64(*value),
+            Kind::Scalar(text, Scalar::Float(_)) => Err(Error::new(0, format!("unsupported value: {text}"))),
+            Kind::List(items) => SeqDeserializer::new(items.iter()).deserialize_any(visitor),
+            Kind::Map(entries) => visitor.visit_map(map(entries.iter())),
+        })
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match &self.kind {
+            Kind::Null | Kind::Scalar(..) => self.here(visitor.visit_str(self.text())),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_str(visitor)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.here(if self.is_null() { visitor.visit_none() } else { visitor.visit_some(self) })
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
+        self.here(visitor.visit_newtype_struct(self))
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        let Some(items) = self.items() else { return self.deserialize_any(visitor) };
+        self.here(SeqDeserializer::new(items.iter()).deserialize_any(visitor))
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        let Some(entries) = self.entries() else { return self.deserialize_any(visitor) };
+        self.here(visitor.visit_map(map(last_of_each(entries))))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Error> {
+        let Some(entries) = self.entries() else { return self.deserialize_any(visitor) };
+        self.here(
+            visitor.visit_map(map(last_of_each(entries).into_iter().filter(|(_, value)| !value.is_null()))),
+        )
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Error> {
+        self.here(match &self.kind {
+            Kind::Map(entries) => visitor.visit_enum(MapAccessDeserializer::new(map(entries.iter()))),
+            _ => visitor.visit_enum(self.text().into_deserializer()),
+        })
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char bytes byte_buf unit unit_struct tuple tuple_struct
+        identifier ignored_any
+    }
+}

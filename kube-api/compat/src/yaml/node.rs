@@ -1,0 +1,102 @@
+//! The tree of a document. An alias shares the nodes of its anchor.
+
+use std::collections::HashSet;
+use std::rc::Rc;
+
+use super::Error;
+use super::scalar::Scalar;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Node {
+    pub(super) line: u32,
+    pub(super) kind: Kind,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) enum Kind {
+    #[default]
+    Null,
+    /// As it is written, and what that means.
+    Scalar(Rc<str>, Scalar),
+    List(Rc<[Node]>),
+    /// Keys are strings or [`Scalar::Merge`].
+    Map(Rc<[(Node, Node)]>),
+}
+
+impl Node {
+    pub(super) fn is_null(&self) -> bool {
+        matches!(self.kind, Kind::Null)
+    }
+
+    pub(super) fn text(&self) -> &str {
+        if let Kind::Scalar(text, _) = &self.kind { text } else { "" }
+    }
+
+    /// The string that this is as a key of a JSON object.
+    pub(super) fn into_key(self) -> Result<Self, Error> {
+        let text = match &self.kind {
+            Kind::Scalar(_, Scalar::Text | Scalar::Merge) => return Ok(self),
+            Kind::Scalar(_, Scalar::Bool(value)) => value.to_string(),
+            Kind::Scalar(_, Scalar::Int(value)) => value.to_string(),
+            Kind::Scalar(_, Scalar::Uint(value)) => value.to_string(),
+            Kind::Scalar(_, Scalar::Float(value)) => value.to_string(),
+            _ => return Err(Error::new(self.line, "invalid map key")),
+        };
+        Ok(Self { line: self.line, kind: Kind::Scalar(text.into(), Scalar::Text) })
+    }
+
+    pub(super) fn without(&self, keys: &[&str]) -> Self {
+        let kind = match &self.kind {
+            Kind::List(items) => Kind::List(items.iter().map(|item| item.without(&[])).collect()),
+            Kind::Map(entries) => {
+                let kept =
+                    entries.iter().filter(|(key, value)| !value.is_null() && !keys.contains(&key.text()));
+                Kind::Map(kept.map(|(key, value)| (key.clone(), value.without(&[]))).collect())
+            }
+            other => other.clone(),
+        };
+        Self { line: self.line, kind }
+    }
+}
+
+fn is_merge(key: &Node) -> bool {
+    matches!(key.kind, Kind::Scalar(_, Scalar::Merge))
+}
+
+/// The first key that is repeated.
+pub(super) fn duplicate(entries: &[(Node, Node)]) -> Option<Error> {
+    let mut seen = HashSet::new();
+    let (key, _) = entries.iter().find(|(key, _)| !is_merge(key) && !seen.insert(key.text()))?;
+    Some(Error::new(key.line, format!("key {:?} already set in map", key.text())))
+}
+
+/// The entries with each `<<` replaced by those of its mappings, of which the first counts most.
+pub(super) fn merged(entries: Vec<(Node, Node)>) -> Result<Vec<(Node, Node)>, Error> {
+    if !entries.iter().any(|(key, _)| is_merge(key)) {
+        return Ok(entries);
+    }
+    let mut all = Vec::new();
+    for (key, value) in entries {
+        if !is_merge(&key) {
+            all.push((key, value));
+            continue;
+        }
+        let sources =
+            if let Kind::List(items) = &value.kind { &items[..] } else { std::slice::from_ref(&value) };
+        for source in sources.iter().rev() {
+            let Kind::Map(more) = &source.kind else {
+                return Err(Error::new(key.line, "map merge requires map or sequence of maps as the value"));
+            };
+            all.extend(more.iter().cloned());
+        }
+    }
+    Ok(last_of_each(&all).into_iter().cloned().collect())
+}
+
+/// The entries that no later one overrides.
+pub(super) fn last_of_each(entries: &[(Node, Node)]) -> Vec<&(Node, Node)> {
+    let mut seen = HashSet::new();
+    let mut last: Vec<_> = entries.iter().rev().filter(|(key, _)| seen.insert(key.text())).collect();
+    last.reverse();
+    last
+}

@@ -1,0 +1,78 @@
+//! What a scalar means.
+
+use super::node::Kind;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Scalar {
+    Text,
+    /// `<<`, which is a string anywhere but in a key.
+    Merge,
+    Bool(bool),
+    Int(i64),
+    Uint(u64),
+    Float(f64),
+}
+
+/// A scalar with a tag such as `int`, or a plain one with the tag `""`.
+pub(super) fn resolve(text: &str, tag: &str) -> Result<Kind, String> {
+    match (tag, plain(text)) {
+        ("" | "null", None) => Ok(Kind::Null),
+        ("", Some(scalar))
+        | ("bool", Some(scalar @ Scalar::Bool(_)))
+        | ("int" | "float", Some(scalar @ (Scalar::Int(_) | Scalar::Uint(_))))
+        | ("float", Some(scalar @ Scalar::Float(_)))
+        | ("merge", Some(scalar @ Scalar::Merge)) => Ok(Kind::Scalar(text.into(), scalar)),
+        ("null" | "bool" | "int" | "float", _) => Err(format!("cannot decode `{text}` as a !!{tag}")),
+        ("binary", _) => {
+            let bytes =
+                crate::base64::decode(text).map_err(|_| "!!binary value contains invalid base64 data")?;
+            Ok(Kind::Scalar(String::from_utf8_lossy(&bytes).into(), Scalar::Text))
+        }
+        _ => Ok(Kind::Scalar(text.into(), Scalar::Text)),
+    }
+}
+
+/// The meaning of a scalar without quotes and tag; `None` is null.
+fn plain(text: &str) -> Option<Scalar> {
+    Some(match text {
+        "" | "~" | "null" | "Null" | "NULL" => return None,
+        "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" | "true" | "True" | "TRUE" => {
+            Scalar::Bool(true)
+        }
+        "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" | "false" | "False" | "FALSE" => {
+            Scalar::Bool(false)
+        }
+        ".nan" | ".NaN" | ".NAN" => Scalar::Float(f64::NAN),
+        ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" => Scalar::Float(f64::INFINITY),
+        "-.inf" | "-.Inf" | "-.INF" => Scalar::Float(f64::NEG_INFINITY),
+        "<<" => Scalar::Merge,
+        _ if text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first)) => {
+            let digits = if text.starts_with("._") { text.to_owned() } else { text.replace('_', "") };
+            integer(&digits).or_else(|| float(&digits)).unwrap_or(Scalar::Text)
+        }
+        _ => Scalar::Text,
+    })
+}
+
+fn integer(text: &str) -> Option<Scalar> {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let (radix, digits) = match unsigned.as_bytes() {
+        [b'0', b'x' | b'X', ..] => (16, &unsigned[2..]),
+        [b'0', b'o' | b'O', ..] => (8, &unsigned[2..]),
+        [b'0', b'b' | b'B', ..] => (2, &unsigned[2..]),
+        [b'0', ..] => (8, unsigned),
+        _ => (10, unsigned),
+    };
+    let magnitude = i128::from(u64::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+'))?);
+    whole(if text.starts_with('-') { -magnitude } else { magnitude })
+}
+
+fn whole(number: i128) -> Option<Scalar> {
+    i64::try_from(number).map(Scalar::Int).or_else(|_| u64::try_from(number).map(Scalar::Uint)).ok()
+}
+
+/// On its way through JSON `1e3` becomes `1000`, an integer.
+fn float(text: &str) -> Option<Scalar> {
+    let number = text.parse::<f64>().ok().filter(|number| number.is_finite())?;
+    Some(number.to_string().parse().ok().and_then(whole).unwrap_or(Scalar::Float(number)))
+}
