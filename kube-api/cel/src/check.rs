@@ -4,32 +4,45 @@ use crate::ast::{Access, Comprehension, Expr, Kind as Node, Macro};
 use crate::cost;
 use crate::environment::Environment;
 use crate::error::Fault;
+use crate::functions::Function;
+use crate::path::{Path, Step};
 use crate::signatures;
 use crate::types::{Kind, Type};
 use crate::value::Value;
 
 /// The type of an expression and the most that it costs, or everything that is wrong with it.
 pub(crate) fn check(expr: &Expr, environment: &Environment) -> Result<(Type, u64), Vec<Fault>> {
-    let mut checker = Checker { environment, variables: Vec::new(), faults: Vec::new() };
-    let Found { of, cost } = checker.check(expr);
+    let root = environment.variables.iter().find(|(name, _)| &**name == "self").map(|(_, of)| of);
+    let mut checker = Checker { environment, root, variables: Vec::new(), formatting: 0, faults: Vec::new() };
+    let Found { of, cost, .. } = checker.check(expr);
     if checker.faults.is_empty() { Ok((of, cost)) } else { Err(checker.faults) }
 }
 
 struct Checker<'e> {
     environment: &'e Environment,
-    /// The types of the macros' variables that are visible.
-    variables: Vec<Type>,
+    /// The type of `self`.
+    root: Option<&'e Type>,
+    /// The macros' variables that are visible.
+    variables: Vec<Found>,
+    /// How many calls of `format` are around the expression. Within one, a list or map may mix types.
+    formatting: usize,
     faults: Vec<Fault>,
 }
 
 /// What was found out about an expression.
+#[derive(Clone)]
 struct Found {
     of: Type,
     cost: u64,
+    path: Path,
 }
 
 fn found(of: Type, cost: u64) -> Found {
-    Found { of, cost }
+    Found { of, cost, path: Path::default() }
+}
+
+fn found_at(path: Path, of: Type, cost: u64) -> Found {
+    Found { of: path.bound(of), cost, path }
 }
 
 fn constant(value: &Value<'static>) -> Type {
@@ -64,18 +77,19 @@ impl Checker<'_> {
             Node::Constant(value) => found(constant(value), 0),
             Node::Global(place) => {
                 let declared = self.environment.variables.get(*place);
-                found(declared.map_or_else(Type::dynamic, |(_, of)| of.clone()), 1)
+                let of = declared.map_or_else(Type::dynamic, |(_, of)| of.clone());
+                found_at(Path::of(&of), of, 1)
             }
             Node::Defined(place) => {
                 let definition = self.environment.definitions.get(*place);
                 found(definition.map_or_else(Type::dynamic, |definition| definition.of.clone()), 2)
             }
             Node::Variable(place) => {
-                found(self.variables.get(*place).cloned().unwrap_or_else(Type::dynamic), 1)
+                self.variables.get(*place).cloned().unwrap_or_else(|| found(Type::dynamic(), 1))
             }
             Node::Get(access) => self.get(expr.at, access),
             Node::Has(of, name) => {
-                let Found { of, cost } = self.check(of);
+                let Found { of, cost, .. } = self.check(of);
                 self.field(expr.at, &of, name);
                 found(Type::bool(), cost)
             }
@@ -92,11 +106,7 @@ impl Checker<'_> {
             Node::And(operands) | Node::Or(operands) => self.condition(operands),
             Node::Conditional(parts) => self.conditional(expr.at, parts),
             Node::Binary(operator, sides) => self.operator(expr.at, operator.name(), &[&sides[0], &sides[1]]),
-            Node::Call(function, args) => {
-                let (name, method) = function.name();
-                let name = if method { format!(".{name}") } else { name.to_owned() };
-                self.operator(expr.at, &name, &args.iter().collect::<Vec<_>>())
-            }
+            Node::Call(function, args) => self.call(expr.at, *function, args),
             Node::Comprehension(comprehension) => self.comprehension(comprehension),
             Node::Bind(parts) => {
                 let value = self.check(&parts[0]);
@@ -107,9 +117,19 @@ impl Checker<'_> {
     }
 
     fn with<const N: usize>(&mut self, variables: [Type; N], body: &Expr) -> Found {
-        self.variables.extend(variables);
+        self.variables.extend(variables.map(|of| found(of, 1)));
         let found = self.check(body);
         self.variables.truncate(self.variables.len() - N);
+        found
+    }
+
+    fn call(&mut self, at: usize, function: Function, args: &[Expr]) -> Found {
+        let (name, method) = function.name();
+        let name = if method { format!(".{name}") } else { name.to_owned() };
+        let formats = usize::from(name == ".format");
+        self.formatting += formats;
+        let found = self.operator(at, &name, &args.iter().collect::<Vec<_>>());
+        self.formatting -= formats;
         found
     }
 
@@ -127,20 +147,19 @@ impl Checker<'_> {
             let message = format!("found no matching overload for '{name}' applied to '{shown}'");
             return found(self.wrong(at, message), sum);
         };
-        let shortest = match operands.get(1).map(|operand| &operand.kind) {
-            Some(Node::Constant(value)) => constant(value).most,
-            _ => 0,
+        let literal = |operand: &&Expr| match &operand.kind {
+            Node::Constant(Value::Int(number)) => u64::try_from(*number).ok(),
+            Node::Constant(value) => Some(constant(value).most),
+            _ => None,
         };
-        let (cost, size) = cost::call(name, &types, shortest);
-        let most = size.filter(|_| matches!(of.kind, Kind::Text | Kind::Bytes | Kind::List(..)));
-        let of = Type { most: most.unwrap_or(of.most), ..of };
-        found(of, sum.saturating_add(cost))
+        let call = cost::Call { name, args: &types, literals: operands.iter().map(literal).collect() };
+        found(call.sized(of), sum.saturating_add(call.cost()))
     }
 
     fn condition(&mut self, operands: &[Expr]) -> Found {
         let mut sum = 0_u64;
         for operand in operands {
-            let Found { of, cost } = self.check(operand);
+            let Found { of, cost, .. } = self.check(operand);
             self.demand_truth(operand, &of);
             sum = sum.saturating_add(cost);
         }
@@ -168,9 +187,10 @@ impl Checker<'_> {
     fn get(&mut self, at: usize, access: &Access) -> Found {
         let target = self.check(&access.of);
         let (inner, was_optional) = target.of.unwrapped();
-        let (of, cost) = match &access.key.kind {
+        let (of, step, cost) = match &access.key.kind {
             Node::Constant(Value::Text(name)) if access.field => {
-                (self.field(at, inner, name), u64::from(!inner.is_dynamic()))
+                let is_free = !access.optional && (was_optional || inner.is_dynamic());
+                (self.field(at, inner, name), Step::Field(name), u64::from(!is_free))
             }
             _ => {
                 let key = self.check(&access.key);
@@ -181,16 +201,17 @@ impl Checker<'_> {
                         self.wrong(at, format!("found no matching overload for '_[_]' applied to '{shown}'"))
                     }
                 };
-                (of, key.cost.saturating_add(1))
+                (of, Step::Item, key.cost.saturating_add(1))
             }
         };
         let of = if was_optional || access.optional { Type::optional(of) } else { of };
-        found(of, target.cost.saturating_add(cost))
+        let path = if access.optional { Path::default() } else { target.path.then(&step, self.root) };
+        found_at(path, of, target.cost.saturating_add(cost))
     }
 
     fn field(&mut self, at: usize, target: &Type, name: &str) -> Type {
         match &target.unwrapped().0.kind {
-            Kind::Object(object) => match object.fields.get(name) {
+            Kind::Object(object) => match object.field(name) {
                 Some(field) => field.of.clone(),
                 None => self.wrong(at, format!("undefined field '{name}'")),
             },
@@ -215,6 +236,7 @@ impl Checker<'_> {
                 let most = before.most.max(of.most);
                 if before.is_dynamic() { before } else { of }.at_most(most)
             }
+            Some(_) if self.formatting > 0 => Type::dynamic(),
             Some(before) => self.mismatch(expr.at, &before, &of),
         }
     }
@@ -250,10 +272,13 @@ impl Checker<'_> {
             let inner = range.of.unwrapped().0.clone();
             let body = self.with([inner], body);
             let of = if *kind == Macro::OptMap { Type::optional(body.of) } else { body.of };
-            return found(of, range.cost.saturating_mul(2).saturating_add(body.cost).saturating_add(20));
+            return found(of, range.cost.saturating_mul(2).saturating_add(body.cost).saturating_add(12));
         }
         let [key, element] = self.steps(over, &range.of, *pairs);
-        let names = if *pairs { vec![key.clone(), element.clone()] } else { vec![element.clone()] };
+        let variable = |step, of: &Type| found_at(range.path.then(&step, self.root), of.clone(), 1);
+        let sees_keys = !*pairs && !matches!(range.of.kind, Kind::List(..));
+        let last = variable(if sees_keys { Step::Key } else { Step::Item }, &element);
+        let names: Vec<_> = pairs.then(|| variable(Step::Key, &key)).into_iter().chain([last]).collect();
         let visible = self.variables.len();
         self.variables.extend(names);
         let condition = condition.as_ref().map(|condition| (condition, self.check(condition)));
@@ -295,6 +320,8 @@ fn price(kind: Macro) -> (u64, u64) {
         Macro::Exists => (4, 1),
         Macro::ExistsOne => (2, 2),
         Macro::Filter => (13, 11),
+        Macro::TransformMap => (3, 31),
+        Macro::TransformMapEntry => (2, 31),
         _ => (12, 11),
     }
 }

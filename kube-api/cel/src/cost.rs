@@ -1,6 +1,9 @@
-//! What calls may cost, as upstream estimates it: definitions are refused by these numbers.
+//! What calls may cost, as upstream estimates it: CRDs are refused by these numbers.
 
 use crate::types::{Kind, Type};
+
+/// The longest number, time or address as a string.
+const MAX_CONVERTED: u64 = 64;
 
 /// The cost of traversing so many characters once.
 pub(crate) fn traversal(size: u64) -> u64 {
@@ -8,84 +11,119 @@ pub(crate) fn traversal(size: u64) -> u64 {
 }
 
 /// The cost of running a regular expression of one size over a text of another.
-fn regex(text: u64, pattern: u64) -> u64 {
+pub(crate) fn regex(text: u64, pattern: u64) -> u64 {
     traversal(text.saturating_add(1)).saturating_mul(pattern.div_ceil(4))
 }
 
-/// What a function costs, without its arguments, and the size of its result if that is not plain from its type. `shortest` is the least size
-/// of the second argument.
-pub(crate) fn call(name: &str, args: &[&Type], shortest: u64) -> (u64, Option<u64>) {
-    let size = |place: usize| args.get(place).map_or(0, |of| of.most);
-    let (first, second) = (size(0), size(1));
-    let is_text =
-        |place: usize| args.get(place).is_some_and(|of| matches!(of.kind, Kind::Text | Kind::Bytes));
-    match name {
-        ".check" => (350_000, None),
-        ".fieldSelector" | ".labelSelector" => (second.saturating_mul(26), None),
-        ".isSorted" | ".sum" | ".min" | ".max" | ".indexOf" | ".lastIndexOf" => (search(args), None),
-        "url" | "jsonpatch.escapeKey" | ".lowerAscii" | ".upperAscii" | ".substring" | ".trim" => {
-            (traversal(first), Some(first))
+/// A function or an operator with its arguments, of which the receiver of a method is the first.
+pub(crate) struct Call<'c> {
+    pub(crate) name: &'c str,
+    pub(crate) args: &'c [&'c Type],
+    /// Of arguments that are literals: the value of an integer, the size of anything else.
+    pub(crate) literals: Vec<Option<u64>>,
+}
+
+impl Call<'_> {
+    /// What it costs, without its arguments.
+    pub(crate) fn cost(&self) -> u64 {
+        let (first, second) = (self.size(0), self.size(1));
+        match (self.name, self.kind(0)) {
+            (".check", _) => 350_000,
+            (".fieldSelector" | ".labelSelector", _) => second.saturating_mul(26),
+            (".isSorted" | ".sum" | ".min" | ".max" | ".indexOf" | ".lastIndexOf", _) => self.search(),
+            ("url" | "jsonpatch.escapeKey" | ".lowerAscii" | ".upperAscii" | ".substring" | ".trim", _)
+            | ("cidr" | "isCIDR" | "ip" | "isIP" | "quantity" | "isQuantity" | "semver" | "isSemver", _)
+            | (".format" | "strings.quote", _)
+            | ("bytes", Kind::Text)
+            | ("string", Kind::Bytes) => traversal(first),
+            (".replace" | ".split" | "ip.isCanonical", _) => first.div_ceil(5),
+            (".join", _) => traversal(self.joined()),
+            (".find" | ".findAll" | ".matches", _) => regex(first, second),
+            (".contains", _) => traversal(first).saturating_mul(traversal(second)),
+            (".startsWith" | ".endsWith", _) => traversal(second),
+            (".containsIP", _) => 4 + self.parsing(1),
+            (".containsCIDR", _) => 7 + self.parsing(1),
+            (".validate", _) => traversal(second).saturating_mul(32),
+            ("@in", _) if matches!(self.kind(1), Kind::List(..)) => second,
+            ("_+_", Kind::Text | Kind::Bytes) => traversal(first.saturating_add(second)),
+            ("_==_" | "_!=_", Kind::Named(_)) => 1,
+            ("_==_" | "_!=_", _) | ("_<_" | "_<=_" | "_>_" | "_>=_", Kind::Text | Kind::Bytes) => {
+                traversal(first.min(second))
+            }
+            _ => 1,
         }
-        ".replace" => (first.div_ceil(5), Some(replaced(first, shortest, second, size(2)))),
-        ".split" => (first.div_ceil(5), Some(first)),
-        ".join" => {
-            let of = match args.first().map(|of| &of.kind) {
-                Some(Kind::List(of, _)) => of.most,
-                _ => first,
-            };
-            let size = first.saturating_mul(of.saturating_add(if args.len() > 1 { second } else { 0 }));
-            (traversal(size), Some(size))
+    }
+
+    /// The type of its result, with the size where the signature does not tell it.
+    pub(crate) fn sized(&self, result: Type) -> Type {
+        let first = self.size(0);
+        let most = match self.name {
+            _ if !matches!(result.kind, Kind::Text | Kind::Bytes | Kind::List(..) | Kind::Dyn) => result.most,
+            ".split" | ".findAll" => {
+                let count = self.literal(2).map_or(first, |limit| limit.min(first));
+                return Type::list(Type::text().at_most(first)).at_most(count);
+            }
+            "jsonpatch.escapeKey"
+            | ".lowerAscii"
+            | ".upperAscii"
+            | ".substring"
+            | ".trim"
+            | ".find"
+            | "dyn" => first,
+            ".distinct" | ".sort" | ".reverse" | ".flatten" => first,
+            ".slice" => self.literal(2).unwrap_or(first).saturating_sub(self.literal(1).unwrap_or(0)),
+            "lists.range" => self.literal(0).unwrap_or(result.most),
+            ".charAt" => 1,
+            ".replace" => replaced(first, self.literal(1).unwrap_or(0), self.size(2)),
+            ".join" => self.joined(),
+            "strings.quote" => first.saturating_mul(2).saturating_add(2),
+            "bytes" => first.saturating_mul(4),
+            "string" if matches!(self.kind(0), Kind::Text | Kind::Bytes) => first,
+            "string" if matches!(self.kind(0), Kind::Dyn) => first.min(MAX_CONVERTED),
+            "string" => MAX_CONVERTED,
+            "_+_" => first.saturating_add(self.size(1)),
+            _ => result.most,
+        };
+        result.at_most(most)
+    }
+
+    fn size(&self, place: usize) -> u64 {
+        self.args.get(place).map_or(0, |of| of.most)
+    }
+
+    fn kind(&self, place: usize) -> &Kind {
+        self.args.get(place).map_or(&Kind::Null, |of| &of.kind)
+    }
+
+    fn literal(&self, place: usize) -> Option<u64> {
+        self.literals.get(place).copied().flatten()
+    }
+
+    /// Parsing an argument that is given as a string.
+    fn parsing(&self, place: usize) -> u64 {
+        if matches!(self.kind(place), Kind::Text) { traversal(self.size(place)) } else { 0 }
+    }
+
+    fn joined(&self) -> u64 {
+        let each = if let Kind::List(of, _) = self.kind(0) { of.most } else { 0 };
+        let separators = self.size(0).saturating_sub(1).saturating_mul(self.size(1));
+        self.size(0).saturating_mul(each).saturating_add(separators)
+    }
+
+    /// Looking at each element of a list, or at a text.
+    fn search(&self) -> u64 {
+        match self.kind(0) {
+            Kind::List(of, _) if matches!(of.kind, Kind::Text | Kind::Bytes) => {
+                self.size(0).saturating_mul(traversal(of.most).saturating_add(1))
+            }
+            Kind::List(..) => self.size(0),
+            _ => traversal(self.size(0)),
         }
-        ".find" | ".findAll" => (regex(first, second), Some(first)),
-        ".matches" | "matches" => (regex(first, second), None),
-        ".contains" => (traversal(first).saturating_mul(traversal(second)), None),
-        ".startsWith" | ".endsWith" => (traversal(second), None),
-        "cidr" | "isCIDR" | "ip" | "isIP" | "quantity" | "isQuantity" | "semver" | "isSemver" | ".format" => {
-            (traversal(first), None)
-        }
-        "ip.isCanonical" => (first.div_ceil(5), None),
-        ".containsIP" | ".containsCIDR" => (7 + if is_text(1) { traversal(second) } else { 0 }, None),
-        ".validate" => (traversal(second).saturating_mul(32), None),
-        "strings.quote" => (traversal(first), Some(first.saturating_mul(2).saturating_add(2))),
-        "bytes" => (traversal(first), Some(first.saturating_mul(4))),
-        "string" if is_text(0) => (traversal(first), Some(first)),
-        // Of numbers, times and addresses.
-        "string" => (1, Some(64)),
-        _ => operator(name, args, first, second),
     }
 }
 
-fn operator(name: &str, args: &[&Type], first: u64, second: u64) -> (u64, Option<u64>) {
-    let kind = args.first().map(|of| &of.kind);
-    match (name, kind) {
-        ("@in", _) if matches!(args.get(1).map(|of| &of.kind), Some(Kind::List(..))) => (second, None),
-        ("_+_", Some(Kind::Text | Kind::Bytes)) => {
-            let size = first.saturating_add(second);
-            (traversal(size), Some(size))
-        }
-        ("_+_", Some(Kind::List(..))) => (1, Some(first.saturating_add(second))),
-        ("_==_" | "_!=_", Some(Kind::Named(_))) => (1, None),
-        ("_==_" | "_!=_", _) | ("_<_" | "_<=_" | "_>_" | "_>=_", Some(Kind::Text | Kind::Bytes)) => {
-            (traversal(first.min(second)), None)
-        }
-        _ => (1, None),
-    }
-}
-
-/// Looking at each element of a list, or at a text.
-fn search(args: &[&Type]) -> u64 {
-    let Some(list) = args.first() else { return 1 };
-    match &list.kind {
-        Kind::List(of, _) if matches!(of.kind, Kind::Text | Kind::Bytes) => {
-            list.most.saturating_mul(traversal(of.most).saturating_add(1))
-        }
-        Kind::List(..) => list.most,
-        _ => traversal(list.most),
-    }
-}
-
-/// The size of a text in which each part is replaced by another.
-fn replaced(text: u64, shortest: u64, _part: u64, by: u64) -> u64 {
+/// The size of a text in which each part of at least `shortest` characters is replaced by another.
+fn replaced(text: u64, shortest: u64, by: u64) -> u64 {
     match shortest {
         // An empty text is found everywhere.
         0 => text.saturating_add(1).saturating_mul(by).saturating_add(text),

@@ -25,24 +25,36 @@ pub(crate) fn is_constant(expr: &Expr) -> bool {
     Run::new(&mut Scope::new(&environment, Vec::new()), &mut budget).value(expr).is_ok()
 }
 
+/// The work of evaluating one node, in hundredths of a unit. Upstream charges nothing for constants and logic, and 1 for the rest.
+const STEP: usize = 25;
+
 /// An evaluation.
 pub(crate) struct Run<'d, 's> {
     scope: &'s mut Scope<'d>,
     budget: &'s mut u64,
+    /// What is paid for and not used yet, in hundredths of a unit.
+    credit: usize,
     /// The values of the macros' variables that are visible.
     variables: Vec<Value<'d>>,
 }
 
 impl<'d, 's> Run<'d, 's> {
     pub(crate) fn new(scope: &'s mut Scope<'d>, budget: &'s mut u64) -> Self {
-        Self { scope, budget, variables: Vec::new() }
+        Self { scope, budget, credit: 0, variables: Vec::new() }
     }
 }
 
 impl<'d> Run<'d, '_> {
-    /// Pays for work that is proportional to this many bytes or elements.
-    pub(crate) fn pay(&mut self, work: usize) -> Result<(), Failure> {
-        let cost = u64::try_from(work).unwrap_or(u64::MAX) / 10 + 1;
+    /// Pays for making so many bytes, where an element counts as ten. This bounds the memory.
+    pub(crate) fn pay(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.work(bytes.saturating_mul(10))
+    }
+
+    /// Pays for reading so many bytes. At the price of making them, objects that upstream accepts would exceed the limit.
+    pub(crate) fn work(&mut self, bytes: usize) -> Result<(), Failure> {
+        let units = bytes.saturating_sub(self.credit).div_ceil(100);
+        self.credit = units.saturating_mul(100).saturating_add(self.credit).saturating_sub(bytes);
+        let cost = u64::try_from(units).unwrap_or(u64::MAX);
         match self.budget.checked_sub(cost) {
             Some(left) => {
                 *self.budget = left;
@@ -60,7 +72,7 @@ impl<'d> Run<'d, '_> {
     }
 
     pub(crate) fn value(&mut self, expr: &Expr) -> Evaluated<'d> {
-        self.pay(0)?;
+        self.work(STEP)?;
         match &expr.kind {
             Kind::Constant(value) => Ok(value.clone()),
             Kind::Global(place) => self.scope.values.get(*place).cloned().ok_or_else(no_overload),
@@ -164,6 +176,7 @@ impl<'d> Run<'d, '_> {
     }
 
     fn list(&mut self, items: &[Expr]) -> Evaluated<'d> {
+        self.pay(5 * items.len())?;
         let mut list = Vec::with_capacity(items.len());
         for item in items {
             let value = self.value(item)?;
@@ -244,10 +257,9 @@ impl<'d> Run<'d, '_> {
             of => (of, access.optional),
         };
         self.pay_for_key(&of, &key)?;
-        match (of.at(&key)?, optional) {
-            (found, true) => Ok(Value::Optional(found.map(Arc::new))),
-            (Some(found), false) => Ok(found),
-            (None, false) => Err(missing(&of, &key)),
+        match (of.at(&key), optional) {
+            (found, true) => Ok(Value::Optional(tested(&of, found)?.map(Arc::new))),
+            (found, false) => found?.ok_or_else(|| missing(&of, &key)),
         }
     }
 
@@ -262,16 +274,21 @@ impl<'d> Run<'d, '_> {
         }
         let field = Value::text(Arc::clone(field));
         self.pay_for_key(&of, &field)?;
-        Ok(Value::Bool(of.at(&field)?.is_some()))
+        Ok(Value::Bool(tested(&of, of.at(&field))?.is_some()))
     }
 
     /// A key is looked for among all of a map.
     fn pay_for_key(&mut self, of: &Value<'d>, key: &Value<'d>) -> Result<(), Failure> {
         match of {
-            Value::Map(entries) => self.pay(size_of(key).saturating_add(1).saturating_mul(entries.len())),
+            Value::Map(entries) => self.work(size_of(key).saturating_add(1).saturating_mul(entries.len())),
             _ => Ok(()),
         }
     }
+}
+
+/// The outcome of a presence test. What has neither fields nor items, such as `null`, simply lacks them all.
+fn tested<'d>(of: &Value<'d>, found: Result<Option<Value<'d>>, String>) -> Result<Option<Value<'d>>, String> {
+    if matches!(of, Value::Foreign(..)) { found } else { Ok(found.unwrap_or_default()) }
 }
 
 /// The value of an element or an entry; nothing if that is optional and not there.

@@ -177,11 +177,23 @@ pub(crate) fn plain(value: &Value<'_>) -> Result<String, Failure> {
     })
 }
 
+/// A string in quotes, with Go's escapes.
+fn quoted(text: &str) -> String {
+    let escaped = |char: char| match ("\x07\x08\t\n\x0b\x0c\r\"\\".find(char), u32::from(char)) {
+        (Some(at), _) => format!("\\{}", &"abtnvfr\"\\"[at..=at]),
+        _ if char == '\'' || char.escape_debug().len() == 1 => char.to_string(),
+        (_, code @ ..0x80) => format!("\\x{code:02x}"),
+        (_, code @ ..0x1_0000) => format!("\\u{code:04x}"),
+        (_, code) => format!("\\U{code:08x}"),
+    };
+    format!("\"{}\"", text.chars().map(escaped).collect::<String>())
+}
+
 /// A value within another, as it could stand in an expression.
 fn literal(value: &Value<'_>) -> Result<String, Failure> {
     Ok(match value {
-        Value::Text(text) => format!("{:?}", &**text),
-        Value::Bytes(bytes) => format!("b{:?}", String::from_utf8_lossy(bytes)),
+        Value::Text(text) => quoted(text),
+        Value::Bytes(bytes) => format!("b{}", quoted(&String::from_utf8_lossy(bytes))),
         Value::Double(value) if value.is_finite() => format!("{value:.6}"),
         Value::Double(_) => format!("{:?}", plain(value)?),
         Value::Timestamp(_) => format!("timestamp({:?})", plain(value)?),

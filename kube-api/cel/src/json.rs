@@ -1,7 +1,5 @@
 //! Lists, maps and objects that lie in JSON.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value as Json};
 
 use crate::Text;
@@ -56,7 +54,7 @@ impl<'d> Value<'d> {
 /// What a text stands for, if its schema says that it is more than that. What is malformed stays a text.
 fn special<'d>(text: &str, kind: &Kind) -> Option<Value<'d>> {
     match kind {
-        Kind::Bytes => STANDARD.decode(text).ok().map(|bytes| Value::Bytes(bytes.into())),
+        Kind::Bytes => kube_api_compat::base64::decode(text).ok().map(|bytes| Value::Bytes(bytes.into())),
         Kind::Duration => parse_span(text).map(Value::Duration),
         Kind::Timestamp if text.len() == 10 => {
             Moment::parse(&format!("{text}T00:00:00Z"))?.ok().map(Value::Timestamp)
@@ -97,7 +95,7 @@ impl<'d> Fields<'d> {
     pub(crate) fn get(&self, key: &str) -> Option<Value<'d>> {
         match self.of.map(|of| &of.kind) {
             Some(Kind::Object(object)) => {
-                let field = object.fields.get(key)?;
+                let field = object.field(key)?;
                 self.map
                     .get(&field.name)
                     .filter(|value| !value.is_null())

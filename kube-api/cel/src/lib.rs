@@ -24,11 +24,12 @@
 //! - [`Environment::compile`] type-checks: it reports unknown fields and type errors with their position, where the
 //!   variables' types are known, and estimates the cost. [`Environment::parse`] only parses, so adding a string to a
 //!   number then fails at evaluation.
-//! - Runtime cost follows the work done by this implementation: one unit per step, ten bytes or element. Upstream's
-//!   limits are meant for its own, similar cost model; an expression far from the limits behaves the same in both.
+//! - Runtime cost follows the work done by this implementation: one unit for four steps, for reading 100 bytes, or for making
+//!   ten bytes or an element. That is meant to stay below upstream's, so that data which it accepts is within the limits here.
 //! - An expression that calls the authorizer stops with [`Failure::Unanswered`]; the caller obtains the decision and
 //!   evaluates again. Authorization checks therefore never block a thread.
-//! - Regular expressions use the `regex` crate, whose syntax is RE2's except for rare escapes.
+//! - The estimated cost is never above upstream's, and lower where more is known about sizes.
+//! - Regular expressions are Go's, from `kube-api-compat`.
 //!
 //! # Why not the `cel` crate
 //! Expressions are untrusted input and are evaluated while others wait, so each needs a cost budget and a nesting
@@ -36,7 +37,7 @@
 //! checker, overflows its stack on 200 nested parentheses, and copies the input data.
 //!
 //! # Modules
-//! `lexer`, `parser` and `names` turn source text into an AST; `check`, `signatures` and `cost` type-check it and
+//! `lexer`, `parser` and `names` turn source text into an AST; `check`, `signatures`, `cost` and `path` type-check it and
 //! estimate its cost; `evaluate`, `operate`, `macros` and `functions` evaluate it; `value`, `json` and `types` define
 //! values and types.
 
@@ -58,6 +59,7 @@ mod named;
 mod names;
 mod operate;
 mod parser;
+mod path;
 mod schema;
 mod scope;
 mod semver;

@@ -19,7 +19,8 @@ impl<'d> Run<'d, '_> {
             return self.look_into(over, *kind == Macro::OptFlatMap, body);
         }
         let mut steps = steps(&over, *pairs)?;
-        self.pay(steps.len())?;
+        let collects = !matches!(kind, Macro::All | Macro::Exists | Macro::ExistsOne | Macro::Filter);
+        self.pay(if collects { 10 * steps.len() } else { steps.len() })?;
         if let Some(condition) = condition {
             steps = self.chosen(steps, condition)?;
         }
@@ -29,6 +30,7 @@ impl<'d> Run<'d, '_> {
             Macro::ExistsOne => Ok(Value::Bool(self.chosen(steps, body)?.len() == 1)),
             Macro::Filter => {
                 let chosen = self.chosen(steps, body)?;
+                self.pay(10 * chosen.len())?;
                 Ok(Value::list(chosen.into_iter().map(|(element, _)| element).collect()))
             }
             Macro::Map => Ok(Value::list(self.mapped(steps, body)?)),

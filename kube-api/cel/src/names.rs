@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use kube_api_compat::regexp::Regex;
+
 use crate::ast::{Access, Comprehension, Expr, Kind, Macro};
 use crate::evaluate::is_constant;
-use crate::functions::{Function, kept_regex};
+use crate::functions::Function;
 use crate::lexer::Token;
 use crate::parser::{Node, Parser, deeper, if_present};
 use crate::value::{DURATION, TIMESTAMP, Value};
@@ -50,8 +52,8 @@ const RESERVED: [&str; 17] = [
     "void",
     "while",
 ];
-/// Regular expressions that are kept compiled with one expression.
-const MAX_PATTERNS: usize = 4;
+/// The total size of the regular expressions that one program keeps compiled: about 2 MB once all are used.
+const MAX_PATTERNS: usize = 20_000;
 
 fn undeclared(name: &str) -> String {
     format!("undeclared reference to '{name}' (in container '')")
@@ -195,13 +197,14 @@ impl Parser<'_> {
                 Function::Matches | Function::MatchesOf | Function::Find | Function::FindAll,
                 [_, Expr { at, kind: Kind::Constant(pattern) }, ..],
             ) => {
-                if let Value::Text(text) = &*pattern
-                    && self.patterns < MAX_PATTERNS
-                {
-                    self.patterns += 1;
-                    let matches = matches!(function, Function::Matches | Function::MatchesOf);
-                    let kept = kept_regex(text).map_err(|error| if matches { invalid() } else { error });
-                    *pattern = kept.map_err(|error| self.wrong_at(*at, error))?;
+                let Value::Text(text) = &*pattern else { return Ok(()) };
+                let matches = matches!(function, Function::Matches | Function::MatchesOf);
+                let regex =
+                    Regex::new(text).map_err(|error| if matches { invalid() } else { error.to_string() });
+                let regex = regex.map_err(|error| self.wrong_at(*at, error))?;
+                if self.patterns + regex.size() <= MAX_PATTERNS {
+                    self.patterns += regex.size();
+                    *pattern = Value::Pattern(Arc::new(regex));
                 }
             }
             _ => {}

@@ -17,7 +17,7 @@ impl<'d> Run<'d, '_> {
     ) -> Evaluated<'d> {
         match operator {
             Operator::Equal | Operator::NotEqual => {
-                self.pay(size_of(left).saturating_add(size_of(right)))?;
+                self.work(size_of(left).saturating_add(size_of(right)))?;
                 Ok(Value::Bool(left.equals(right) == (operator == Operator::Equal)))
             }
             Operator::Less => ordered(left, right, Ordering::is_lt),
@@ -36,7 +36,7 @@ impl<'d> Run<'d, '_> {
             Value::Fields(fields) => Ok(matches!(element, Value::Text(key) if fields.get(key).is_some())),
             whole if whole.is_list() || whole.is_map() => {
                 let elements = whole.elements().unwrap_or_default();
-                self.pay(size_of(whole).saturating_add(10 * elements.len()))?;
+                self.work(size_of(whole).saturating_add(10 * elements.len()))?;
                 Ok(elements.iter().any(|other| other.equals(element)))
             }
             _ => Err(no_overload()),
@@ -75,7 +75,7 @@ impl<'d> Run<'d, '_> {
             return Ok(Value::list(all));
         }
         for element in more {
-            self.pay(size_of(&element).saturating_add(10).saturating_mul(all.len()))?;
+            self.work(size_of(&element).saturating_add(10).saturating_mul(all.len()))?;
             match all.iter_mut().find(|other| is_same(merge, other, &element)) {
                 Some(other) => *other = element,
                 None => all.push(element),

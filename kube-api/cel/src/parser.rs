@@ -297,7 +297,7 @@ impl Parser<'_> {
         if let Kind::Global(place) = &of.kind
             && let Some((_, declared)) = self.environment.variables.get(*place)
             && let types::Kind::Object(object) = &declared.kind
-            && !object.fields.contains_key(&*name)
+            && object.field(&name).is_none()
         {
             return Err(self.wrong_at(at, format!("undefined field '{name}'")));
         }

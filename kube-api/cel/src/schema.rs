@@ -11,7 +11,7 @@ use crate::types::{Field, Kind, Merge, Object, Type};
 /// The largest object that a server takes, in bytes.
 const MAX_REQUEST: u64 = 3 * 1024 * 1024;
 /// Names of fields that are words of the language.
-const RESERVED: [&str; 21] = [
+pub(crate) const RESERVED: [&str; 21] = [
     "true",
     "false",
     "null",
@@ -140,10 +140,15 @@ fn object(schema: &Json, resource: bool, name: &str, depth: usize) -> Sized {
         }
     }
     if resource {
+        let string = |pointer: &str| text(schema.pointer(pointer).unwrap_or(&Json::Null)).0;
         for key in ["apiVersion", "kind"] {
-            fields.insert(key.to_owned(), Field { name: key.to_owned(), of: Type::text() });
+            fields.insert(
+                key.to_owned(),
+                Field { name: key.to_owned(), of: string(&format!("/properties/{key}")) },
+            );
         }
-        let names = Type::object("metadata", [("name", Type::text()), ("generateName", Type::text())]);
+        let name = |key| (key, string(&format!("/properties/metadata/properties/{key}")));
+        let names = Type::object("metadata", ["name", "generateName"].map(name));
         fields.insert("metadata".to_owned(), Field { name: "metadata".to_owned(), of: names });
     }
     (Type::new(Kind::Object(Arc::new(Object { name: name.to_owned(), fields }))), least)

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use crate::schema::RESERVED;
+
 /// A size of which nothing is known.
 pub(crate) const UNKNOWN: u64 = u64::MAX;
 
@@ -63,6 +65,14 @@ pub(crate) struct Object {
     pub(crate) fields: BTreeMap<String, Field>,
 }
 
+impl Object {
+    /// After a dot a reserved word needs no escaping: `self.namespace` is `self.__namespace__`.
+    pub(crate) fn field(&self, name: &str) -> Option<&Field> {
+        let escaped = || RESERVED.contains(&name).then(|| self.fields.get(&format!("__{name}__")))?;
+        self.fields.get(name).or_else(escaped)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Field {
     /// The name in the data.
@@ -73,7 +83,14 @@ pub(crate) struct Field {
 impl Type {
     pub(crate) fn new(kind: Kind) -> Self {
         let most = match kind {
-            Kind::Bool | Kind::Int | Kind::Uint | Kind::Double | Kind::Duration | Kind::Timestamp => 1,
+            Kind::Bool
+            | Kind::Int
+            | Kind::Uint
+            | Kind::Double
+            | Kind::Duration
+            | Kind::Timestamp
+            | Kind::Type => 1,
+            Kind::Optional(ref of) => of.most,
             Kind::Object(_) => 0,
             _ => UNKNOWN,
         };

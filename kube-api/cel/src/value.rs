@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use regex::Regex;
+use kube_api_compat::regexp::Regex;
 
 use crate::Text;
 use crate::authorizer::{Question, Ruling, Stage};

@@ -125,7 +125,7 @@ fn flat<'d>(run: &mut Run<'d, '_>, items: &[Value<'d>], depth: u64) -> Evaluated
 fn distinct<'d>(run: &mut Run<'d, '_>, items: Vec<Value<'d>>) -> Evaluated<'d> {
     let mut found: Vec<Value<'d>> = Vec::new();
     for item in items {
-        run.pay(size_of(&item).saturating_add(10).saturating_mul(found.len()))?;
+        run.work(size_of(&item).saturating_add(10).saturating_mul(found.len()))?;
         if !found.iter().any(|other| other.equals(&item)) {
             found.push(item);
         }

@@ -11,7 +11,6 @@ mod time;
 
 pub(crate) use convert::text as text_of;
 pub(crate) use list::sorted;
-pub(crate) use regex::kept as kept_regex;
 
 use crate::authorizer;
 use crate::error::Failure;
@@ -178,12 +177,19 @@ functions! {
 }
 
 impl Function {
+    fn only_reads(self) -> bool {
+        matches!(self, Self::Matches | Self::MatchesOf | Self::Contains | Self::StartsWith | Self::EndsWith)
+            || matches!(self, Self::IndexOf | Self::LastIndexOf | Self::IsSorted)
+            || matches!(self, Self::SetsContains | Self::SetsEquivalent | Self::SetsIntersects)
+    }
+
     pub(crate) fn call<'d>(self, run: &mut Run<'d, '_>, args: &[Value<'d>]) -> Evaluated<'d> {
         // How long a list is can be seen without looking at it.
         let looks =
             !matches!(self, Self::Size | Self::SizeOf | Self::TypeOf | Self::Dyn | Self::First | Self::Last);
         for arg in args {
-            run.pay(if looks || matches!(arg, Value::Text(_)) { size_of(arg) } else { 0 })?;
+            let size = if looks || matches!(arg, Value::Text(_)) { size_of(arg) } else { 0 };
+            if !looks || self.only_reads() { run.work(size)? } else { run.pay(size)? }
         }
         let Some((first, rest)) = args.split_first() else { return Ok(Value::Optional(None)) };
         if rest.is_empty()

@@ -2,47 +2,29 @@
 
 use std::sync::Arc;
 
-use regex::{Error, Regex, RegexBuilder};
+use kube_api_compat::regexp::Regex;
 
 use super::{Answer, Function};
-use crate::Text;
+use crate::cost;
 use crate::error::Failure;
 use crate::evaluate::Run;
 use crate::value::Value;
 
-/// A compiled regular expression takes no more memory, in bytes, than the first while it is used, and than the second to be kept.
-const MAX_USED: usize = 1 << 20;
-const MAX_KEPT: usize = 1 << 17;
-
-fn compiled(pattern: &str, most: usize) -> Result<Regex, Error> {
-    RegexBuilder::new(pattern).size_limit(most).dfa_size_limit(most).build()
-}
-
-/// A pattern that stands in an expression, compiled so that it is not compiled for each device; as it is if that took too much memory.
-pub(crate) fn kept(pattern: &Text<'static>) -> Result<Value<'static>, String> {
-    match compiled(pattern, MAX_KEPT) {
-        Ok(regex) => Ok(Value::Pattern(Arc::new(regex))),
-        Err(Error::CompiledTooBig(_)) => Ok(Value::Text(pattern.clone())),
-        Err(error) => Err(format!("error parsing regexp: {error}")),
-    }
-}
-
-/// The cost is that of running it too: an automaton takes a step for each byte.
+/// Pays for running a pattern as upstream does, and for building its automaton if the program does not keep one.
 fn regex(run: &mut Run<'_, '_>, text: &str, pattern: &Value<'_>) -> Result<Option<Arc<Regex>>, Failure> {
-    let running = |pattern: &str| text.len().saturating_mul(pattern.len() / 4 + 1);
-    match pattern {
-        Value::Pattern(regex) => {
-            run.pay(running(regex.as_str()))?;
-            Ok(Some(Arc::clone(regex)))
-        }
+    let regex = match pattern {
+        Value::Pattern(regex) => Arc::clone(regex),
         Value::Text(pattern) => {
-            run.pay((100 * pattern.len()).saturating_add(running(pattern)))?;
-            let regex = compiled(pattern, MAX_USED);
-            let failed = |error| Failure::Error(format!("error parsing regexp: {error}"));
-            Ok(Some(Arc::new(regex.map_err(failed)?)))
+            run.pay(10 * pattern.len())?;
+            let regex = Regex::new(pattern).map_err(|error| Failure::Error(error.to_string()))?;
+            run.pay(10 * regex.size())?;
+            Arc::new(regex)
         }
-        _ => Ok(None),
-    }
+        _ => return Ok(None),
+    };
+    let steps = cost::regex(text.len() as u64, regex.as_str().len() as u64);
+    run.pay(usize::try_from(steps).unwrap_or(usize::MAX).saturating_mul(10))?;
+    Ok(Some(regex))
 }
 
 /// What is asked about matches of a pattern in a text.
@@ -63,10 +45,11 @@ pub(super) fn call<'d>(
     };
     let Some(regex) = regex(run, text, pattern)? else { return Ok(None) };
     Ok(Some(match function {
-        Function::Find => Value::text(regex.find(text).map_or("", |found| found.as_str())),
+        Function::Find => Value::text(regex.find_all(text, 1).concat()),
         Function::FindAll => {
-            run.pay(10 * text.len())?;
-            Value::list(regex.find_iter(text).take(most).map(|found| Value::text(found.as_str())).collect())
+            let found = regex.find_all(text, most);
+            run.pay(10 * found.len())?;
+            Value::list(found.into_iter().map(Value::text).collect())
         }
         _ => Value::Bool(regex.is_match(text)),
     }))

@@ -109,8 +109,8 @@ fn replaced<'d>(
 
 /// The parts of a text, at most so many; all of them if the limit is negative.
 fn split<'d>(run: &mut Run<'d, '_>, text: &str, at: &str, limit: i64) -> Result<Value<'d>, Failure> {
-    run.pay(10 * text.len())?;
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    run.pay(text.len() + 10 * text.matches(at).take(limit).count())?;
     if !at.is_empty() {
         return Ok(Value::list(text.splitn(limit, at).map(Value::text).collect()));
     }
@@ -145,7 +145,7 @@ fn before(text: &str, part: &str, to: i64) -> Result<i64, Failure> {
     let place = usize::try_from(to).map_err(|_| outside(to))?;
     let Some((start, _)) = text.char_indices().nth(place) else { return Ok(-1) };
     let end = start.saturating_add(part.len()).min(text.len());
-    let end = (end..=text.len()).find(|end| text.is_char_boundary(*end)).unwrap_or(text.len());
+    let end = text.floor_char_boundary(end);
     let found = text.get(..end).and_then(|front| front.rfind(part));
     Ok(found.map_or(-1, |at| chars_before(text, at)))
 }

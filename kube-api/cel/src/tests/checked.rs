@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::functions::Function;
-use crate::{Environment, Type, signatures};
+use crate::{Environment, Scope, Type, Value, signatures};
 
 fn environment() -> Environment {
     let schema = json!({"type": "object", "properties": {
@@ -99,4 +99,78 @@ fn costs_are_estimated_by_what_schemas_allow() {
     assert!(cost("self.u.all(x, self.u.all(y, x == y))") > 1_000_000_000_000);
     assert!(cost("self.s == 'a' && self.n > 1") < 10);
     assert!(cost("'n is ' + string(self.n) + ', not ' + self.s") < 100);
+}
+
+#[test]
+fn rules_that_upstream_admits_are_cheap_here_too() {
+    let string = json!({"type": "string"});
+    let object = json!({"type": "object", "properties": {"s": string, "n": {"type": "integer"}}});
+    let limited = json!({"type": "string", "maxLength": 20});
+    for (schema, expression) in [
+        (&json!({"x-kubernetes-int-or-string": true}), "type(self) == int ? self >= 0 : true"),
+        (&object, "self.?n == self.?n"),
+        (&object, "'%s %d %s'.format([self.s, 3, [1, 'a']]) != ''"),
+        (&object, "self.?s.optMap(s, {'a': s}).value().a == self.s"),
+        (&limited, "self.split('/').all(part, part.matches('^[a-z]+$') && part != self)"),
+        (&limited, "self.split('/', 2)[0] == self.split('/', 2)[1] && dyn(self) == dyn(self)"),
+        (&limited, "self.findAll('a').distinct().exists(a, a == self)"),
+    ] {
+        let environment = Environment::new().with("self", Type::of_schema(schema, false).unwrap());
+        let cost = environment.compile(expression).expect(expression).most_cost();
+        assert!(cost < 10_000, "{expression}: {cost}");
+    }
+    let resource = Environment::new().with("self", Type::of_schema(&object, true).unwrap());
+    assert!(resource.compile("self.metadata.name.matches('^[a-z]+$')").unwrap().most_cost() < 1_000_000);
+}
+
+#[test]
+fn regular_expressions_are_those_of_go() {
+    let many = format!("[{}true].all(x, x)", r"'abc'.matches(r'^[\w-.]{1,253}$'), ".repeat(60));
+    super::check(&[
+        (&many, "true"),
+        (r"'größe'.matches(r'^\w+$')", "false"),
+        (r"'a٣1'.find(r'\d') == '1'", "true"),
+    ]);
+}
+
+#[test]
+fn a_reserved_word_names_a_field_with_or_without_escaping() {
+    let schema =
+        json!({"type": "object", "properties": {"namespace": {"type": "string"}, "if": {"type": "string"}}});
+    let (of, data) = (Type::of_schema(&schema, false).unwrap(), json!({"namespace": "n"}));
+    let environment = Environment::new().with("self", of.clone());
+    let program =
+        environment.compile("self.namespace == self.__namespace__ && has(self.namespace) && !has(self.if)");
+    let mut scope = Scope::new(&environment, vec![Value::typed(&data, &of)]);
+    assert!(matches!(scope.evaluate(&program.unwrap(), &mut 100), Ok(Value::Bool(true))));
+}
+
+#[test]
+fn corners_have_the_values_that_upstream_gives() {
+    super::check(&[
+        ("'ta©o©αT'.lastIndexOf('©', 3) == 2", "true"),
+        ("{'a': null}.?a.b.hasValue() || has({'a': null}.a.b) || has(data.name.b)", "false"),
+        (r#"'%s'.format([['\a\x01"é\uFFFB']]) == r'["\a\x01\"é\ufffb"]'"#, "true"),
+    ]);
+}
+
+#[test]
+fn data_near_the_limit_of_upstream_is_within_the_limit_here() {
+    let name = |at| format!("some-name-{at}.example.com");
+    let objects = |count| (0..count).map(|at| json!({"name": name(at), "port": at})).collect();
+    let names = |count| (0..count).map(name).collect();
+    let environment = Environment::new().with("self", Type::dynamic());
+    for (expression, data) in [
+        ("self.all(a, self.exists_one(b, a.name == b.name))", objects(375)),
+        ("self.all(a, self.filter(b, a.port == b.port).size() == 1)", objects(437)),
+        ("self.all(a, a in self)", names(937)),
+        ("self.split(',').size() > 0", json!("abcdefg,".repeat(250_000))),
+    ] {
+        let (program, mut scope) =
+            (environment.compile(expression).unwrap(), Scope::new(&environment, vec![Value::json(&data)]));
+        assert!(
+            matches!(scope.evaluate(&program, &mut crate::MAX_COST.clone()), Ok(Value::Bool(true))),
+            "{expression}"
+        );
+    }
 }

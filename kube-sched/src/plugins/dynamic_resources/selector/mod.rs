@@ -19,7 +19,7 @@ use crate::snapshot::DeviceFacts;
 
 /// Longest expression, in bytes, as upstream.
 pub const MAX_SELECTOR_LENGTH: usize = 10 * 1024;
-/// The CEL cost limit of one expression for one device, as upstream; a step or ten bytes of text cost one.
+/// The CEL cost limit of one expression for one device, as upstream.
 pub const MAX_SELECTOR_COST: u64 = kube_api_cel::MAX_COST;
 /// Expressions that are kept compiled. A cluster has a handful.
 const MAX_KEPT: usize = 256;
