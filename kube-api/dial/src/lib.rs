@@ -1,5 +1,5 @@
 //! Outbound connections that behave like those of Go's clients: they honour `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`,
-//! and accept a self-signed server certificate that is explicitly trusted.
+//! and accept the certificates that Go accepts, such as a self-signed one that is explicitly trusted.
 //!
 //! The crate sends no requests and does not read the proxy environment variables itself: the binary passes them in.
 //!
@@ -21,12 +21,15 @@
 //! | [`Proxies`] | selects the proxy for a host, if any |
 //! | [`Proxy`] | one proxy (`http`, `https`, `socks5`), and tunnels through it |
 //! | [`Stream`] | a direct or proxied connection; also usable with hyper's pooling client |
-//! | [`Verifier`] | a server certificate verifier for rustls |
+//! | [`Verifier`] | verifies servers' and clients' certificates for rustls |
 
+mod ecdsa;
+mod leaf;
 mod no_proxy;
 mod proxies;
 mod proxy;
 mod stream;
+mod trust;
 mod verifier;
 
 pub use proxies::Proxies;

@@ -1,35 +1,33 @@
-//! Servers' certificates.
+//! Peers' certificates.
 
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::{WantsClientCert, verify_server_name};
+use rustls::crypto::{ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
-    SignatureScheme,
-};
+use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-/// Verifies server certificates as Go does: a certificate is accepted if a trusted CA signed it, or if it is itself in
-/// the trust store.
+use crate::ecdsa::algorithms;
+use crate::leaf::Leaf;
+use crate::trust::{Peer, Trust};
+
+/// Verifies certificates as Go does: one is accepted if a trusted CA signed it, or if it is itself in the trust store.
 ///
-/// rustls alone rejects the second kind if it has `CA:TRUE`, as the output of `openssl req -x509` does. Name, validity
-/// period, extended key usage and the handshake signature are checked for both kinds.
-#[derive(Debug)]
+/// Unlike rustls alone it takes a peer's certificate of version 1 or with `CA:TRUE`, as OpenSSL makes them by default, and
+/// ECDSA with P-521 or SHA-512. It is stricter about the trust store: a certificate there signs others only if it is a CA and
+/// within its validity period. Name, dates, extended key usage and the handshake signature are always checked.
+#[derive(Debug, Clone)]
 pub struct Verifier {
-    /// `None` believes everybody.
-    trusted: Option<(RootCertStore, Vec<CertificateDer<'static>>)>,
-    algorithms: WebPkiSupportedAlgorithms,
+    /// `None` believes every server.
+    trust: Option<Arc<Trust>>,
 }
 
 impl Verifier {
     /// Trusts these certificates only. Those that cannot be parsed are left out.
     pub fn new(trusted: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
-        let (mut roots, certificates) = (RootCertStore::empty(), Vec::from_iter(trusted));
-        roots.add_parsable_certificates(certificates.iter().cloned());
-        Self { trusted: Some((roots, certificates)), ..Self::insecure() }
+        Self { trust: Some(Arc::new(Trust::new(trusted))) }
     }
 
     /// Trusts the operating system's certificates, which are read now, and these. Blocks.
@@ -39,7 +37,27 @@ impl Verifier {
 
     /// Accepts any certificate whose private key the server holds, like `InsecureSkipVerify`.
     pub fn insecure() -> Self {
-        Self { trusted: None, algorithms: ring::default_provider().signature_verification_algorithms }
+        Self { trust: None }
+    }
+
+    /// The subjects of the trusted certificates, which a server names when it asks for a client's.
+    pub fn subjects(&self) -> &[DistinguishedName] {
+        self.trust.as_ref().map_or(&[], |trust| &trust.subjects)
+    }
+
+    /// Verifies a client's certificate. That the client holds its key is a matter of the handshake, whose signatures the methods of
+    /// [`ServerCertVerifier`] verify for either end.
+    ///
+    /// # Errors
+    /// Why it is not accepted. An [insecure](Self::insecure) verifier accepts no client.
+    pub fn verify_client(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        self.trust.clone().unwrap_or_default().verify((leaf, intermediates), Peer::Client, now)?;
+        Ok(())
     }
 
     /// A rustls client config builder with this verifier, which lacks only client authentication.
@@ -64,20 +82,9 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some((roots, certificates)) = &self.trusted {
-            let parsed = ParsedCertificate::try_from(leaf)?;
-            match certificates.iter().any(|trusted| trusted == leaf) {
-                true => check_alone(leaf, now)?,
-                false => verify_server_cert_signed_by_trust_anchor(
-                    &parsed,
-                    roots,
-                    intermediates,
-                    now,
-                    self.algorithms.all,
-                )
-                .map_err(|error| unknown_if_self_signed(error, leaf))?,
-            }
-            verify_server_name(&parsed, name)?;
+        if let Some(trust) = &self.trust {
+            let leaf = trust.verify((leaf, intermediates), Peer::Server, now)?;
+            verify_server_name(&ParsedCertificate::try_from(&leaf.der)?, name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -88,7 +95,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        verify_tls12_signature(message, &Leaf::parse(certificate)?.der, signature, &algorithms())
     }
 
     fn verify_tls13_signature(
@@ -97,34 +104,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        verify_tls13_signature(message, &Leaf::parse(certificate)?.der, signature, &algorithms())
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-/// Checks dates and purpose of a certificate that is trusted as it is.
-fn check_alone(leaf: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
-    let (_, certificate) =
-        x509_parser::parse_x509_certificate(leaf).map_err(|_| CertificateError::BadEncoding)?;
-    let (validity, now) = (certificate.validity(), i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
-    match certificate.extended_key_usage().map_err(|_| CertificateError::BadEncoding)? {
-        _ if now < validity.not_before.timestamp() => Err(CertificateError::NotValidYet),
-        _ if now > validity.not_after.timestamp() => Err(CertificateError::Expired),
-        Some(usage) if !usage.value.server_auth && !usage.value.any => Err(CertificateError::InvalidPurpose),
-        _ => Ok(()),
-    }
-}
-
-/// The cure for a self-signed certificate is to trust it, which `CaUsedAsEndEntity` does not say.
-fn unknown_if_self_signed(error: Error, leaf: &CertificateDer<'_>) -> Error {
-    match x509_parser::parse_x509_certificate(leaf) {
-        Ok((_, certificate)) if certificate.issuer() == certificate.subject() => {
-            CertificateError::UnknownIssuer.into()
-        }
-        _ => error,
+        algorithms().supported_schemes()
     }
 }
 

@@ -1,7 +1,10 @@
+use std::time::Duration;
+
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, date_time_ymd,
 };
 use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ServerConfig, SupportedProtocolVersion};
 
@@ -74,7 +77,7 @@ async fn a_copy_or_a_lookalike_is_refused() {
     let verifier = || Verifier::new([trusted.clone()]);
     assert!(handshake(verifier, &trusted, &thief).await.contains("BadSignature"));
     let lookalike = self_signed(&thief, |_| {});
-    assert!(handshake(verifier, &lookalike, &thief).await.contains("UnknownIssuer"));
+    assert!(handshake(verifier, &lookalike, &thief).await.contains("BadSignature"));
     assert_eq!(handshake(Verifier::insecure, &lookalike, &thief).await, "");
     assert!(handshake(Verifier::insecure, &trusted, &thief).await.contains("BadSignature"));
 }
@@ -89,4 +92,87 @@ async fn a_ca_vouches_for_what_it_has_signed() {
     assert!(
         handshake(|| Verifier::new([self_signed(&key, |_| {})]), &leaf, &key).await.contains("BadSignature")
     );
+}
+
+macro_rules! openssl {
+    ($name:literal) => {
+        CertificateDer::from_pem_slice(include_bytes!(concat!("openssl/", $name, ".pem"))).unwrap()
+    };
+}
+
+/// The verdict on a client so many days after the files in `openssl` were made.
+fn client(trusted: &CertificateDer<'static>, shown: &[&CertificateDer<'static>], days: i64) -> String {
+    let made = x509_parser::parse_x509_certificate(&openssl!("ca-256")).unwrap().1.validity().not_before;
+    let now = Duration::from_secs((made.timestamp() + days * 86_400).try_into().unwrap());
+    let intermediates: Vec<_> = shown[1..].iter().map(|der| (*der).clone()).collect();
+    let verdict = Verifier::new([trusted.clone()]).verify_client(
+        shown[0],
+        &intermediates,
+        UnixTime::since_unix_epoch(now),
+    );
+    verdict.err().map(|error| error.to_string().replace("invalid peer certificate: ", "")).unwrap_or_default()
+}
+
+#[test]
+fn what_openssl_makes_is_accepted_with_all_checks() {
+    let stranger = self_signed(&key(), |_| {});
+    for (ca, leaf, name) in [
+        (openssl!("ca-256"), openssl!("version-1"), "version-1"),
+        (openssl!("ca-256"), openssl!("sha512-256"), "sha512-256"),
+        (openssl!("ca-384"), openssl!("sha512-384"), "sha512-384"),
+        (openssl!("ca-521"), openssl!("sha512-521"), "sha512-521"),
+        (openssl!("ca-521"), openssl!("sha256-521"), "sha256-521"),
+    ] {
+        assert_eq!([client(&ca, &[&leaf], 1), client(&leaf, &[&leaf], 1)], ["", ""], "{name}");
+        assert_eq!(
+            [client(&ca, &[&leaf], -1), client(&ca, &[&leaf], 40_000)],
+            ["NotValidYet", "Expired"],
+            "{name}"
+        );
+        assert_eq!(client(&stranger, &[&leaf, &ca], 1), "UnknownIssuer", "{name}");
+        let mut renamed = leaf.to_vec();
+        renamed[leaf.windows(name.len()).position(|part| part == name.as_bytes()).unwrap()] = b'x';
+        assert_eq!(client(&ca, &[&renamed.into()], 1), "BadSignature", "{name}");
+    }
+}
+
+#[test]
+fn only_a_valid_ca_signs_for_others() {
+    let issuer_key = key();
+    let named = |name: &str, change: fn(&mut CertificateParams)| {
+        let mut params = params();
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        change(&mut params);
+        params
+    };
+    let root = self_signed(&issuer_key, |_| {});
+    let changes: [(fn(&mut CertificateParams), bool); 5] = [
+        (|_| {}, true),
+        (|params| params.is_ca = IsCa::ExplicitNoCa, false),
+        (|params| params.is_ca = IsCa::NoCa, false),
+        (|params| params.key_usages = vec![rcgen::KeyUsagePurpose::DigitalSignature], false),
+        (|params| params.not_after = date_time_ymd(2001, 1, 1), false),
+    ];
+    for (at, (change, signs)) in changes.into_iter().enumerate() {
+        let (own_key, middle) = (key(), named("middle", change));
+        let der = middle.signed_by(&own_key, &Issuer::new(params(), &issuer_key)).unwrap().der().clone();
+        let leaf =
+            named("leaf", |_| {}).signed_by(&key(), &Issuer::new(middle, &own_key)).unwrap().der().clone();
+        let verdicts = [client(&der, &[&leaf], 1), client(&root, &[&leaf, &der], 1)];
+        assert_eq!(verdicts.each_ref().map(String::is_empty), [signs; 2], "{at}: {verdicts:?}");
+    }
+}
+
+#[test]
+fn a_client_needs_its_purpose_and_a_verifier_that_trusts_somebody() {
+    use ExtendedKeyUsagePurpose::{Any, ClientAuth, ServerAuth};
+    let ca_key = key();
+    let ca = self_signed(&ca_key, |_| {});
+    for (purpose, expected) in [(ClientAuth, ""), (Any, ""), (ServerAuth, "InvalidPurpose")] {
+        let mut leaf = CertificateParams::default();
+        leaf.extended_key_usages = vec![purpose];
+        let leaf = leaf.signed_by(&key(), &Issuer::new(params(), &ca_key)).unwrap().der().clone();
+        assert_eq!(client(&ca, &[&leaf], 1), expected);
+    }
+    assert!(Verifier::insecure().verify_client(&ca, &[], UnixTime::now()).is_err());
 }

@@ -2,17 +2,18 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use p521::ecdsa::signature::Verifier;
+use p521::ecdsa::{Signature, VerifyingKey};
 use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, EcdsaVerificationAlgorithm, RSA_PKCS1_2048_8192_SHA256,
-    RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256,
-    RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents,
-    UnparsedPublicKey,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
+    RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
+    RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
 };
 use rustls::SignatureScheme;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use x509_parser::der_parser::der::parse_der;
-use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384};
+use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521};
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey as Parsed;
 use x509_parser::x509::SubjectPublicKeyInfo;
@@ -39,15 +40,17 @@ enum Numbers {
 enum Curve {
     P256,
     P384,
+    P521,
 }
 
-const CURVES: [Curve; 2] = [Curve::P256, Curve::P384];
+const CURVES: [Curve; 3] = [Curve::P256, Curve::P384, Curve::P521];
 
 impl Curve {
     fn name(self) -> &'static str {
         match self {
             Self::P256 => "P-256",
             Self::P384 => "P-384",
+            Self::P521 => "P-521",
         }
     }
 
@@ -56,13 +59,18 @@ impl Curve {
         match self {
             Self::P256 => 32,
             Self::P384 => 48,
+            Self::P521 => 66,
         }
     }
 
-    fn verification(self) -> &'static EcdsaVerificationAlgorithm {
+    fn verifies(self, point: &[u8], message: &[u8], signature: &[u8]) -> bool {
+        let by_ring = |algorithm| UnparsedPublicKey::new(algorithm, point).verify(message, signature).is_ok();
         match self {
-            Self::P256 => &ECDSA_P256_SHA256_FIXED,
-            Self::P384 => &ECDSA_P384_SHA384_FIXED,
+            Self::P256 => by_ring(&ECDSA_P256_SHA256_FIXED),
+            Self::P384 => by_ring(&ECDSA_P384_SHA384_FIXED),
+            Self::P521 => VerifyingKey::from_sec1_bytes(point)
+                .and_then(|key| key.verify(message, &Signature::from_slice(signature)?))
+                .is_ok(),
         }
     }
 }
@@ -98,6 +106,7 @@ impl PublicKey {
                 let curve = match curve.ok_or(TokenError::Key)? {
                     oid if oid == OID_EC_P256 => Curve::P256,
                     oid if oid == OID_NIST_EC_P384 => Curve::P384,
+                    oid if oid == OID_NIST_EC_P521 => Curve::P521,
                     _ => return Err(TokenError::Key),
                 };
                 Numbers::Point(curve, point.data().to_vec())
@@ -178,6 +187,7 @@ impl PublicKey {
             Numbers::Rsa(..) => "RS256",
             Numbers::Point(Curve::P256, _) => "ES256",
             Numbers::Point(Curve::P384, _) => "ES384",
+            Numbers::Point(Curve::P521, _) => "ES512",
         }
     }
 
@@ -187,6 +197,7 @@ impl PublicKey {
             Numbers::Rsa(..) => SignatureScheme::RSA_PKCS1_SHA256,
             Numbers::Point(Curve::P256, _) => SignatureScheme::ECDSA_NISTP256_SHA256,
             Numbers::Point(Curve::P384, _) => SignatureScheme::ECDSA_NISTP384_SHA384,
+            Numbers::Point(Curve::P521, _) => SignatureScheme::ECDSA_NISTP521_SHA512,
         }
     }
 
@@ -203,17 +214,14 @@ impl PublicKey {
 
     /// Whether the owner of the key has signed a message by an algorithm. One that is not made for the key never has.
     pub(crate) fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
-        let verified = match &self.numbers {
-            Numbers::Rsa(modulus, exponent) => {
-                let Some(parameters) = rsa(algorithm) else { return false };
-                RsaPublicKeyComponents { n: modulus, e: exponent }.verify(parameters, message, signature)
+        match &self.numbers {
+            Numbers::Rsa(n, e) => rsa(algorithm).is_some_and(|parameters| {
+                RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).is_ok()
+            }),
+            Numbers::Point(curve, point) => {
+                algorithm == self.algorithm() && curve.verifies(point, message, signature)
             }
-            Numbers::Point(curve, point) if algorithm == self.algorithm() => {
-                UnparsedPublicKey::new(curve.verification(), point).verify(message, signature)
-            }
-            Numbers::Point(..) => return false,
-        };
-        verified.is_ok()
+        }
     }
 }
 

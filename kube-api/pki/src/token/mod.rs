@@ -1,7 +1,7 @@
 //! Service account tokens: JSON Web Tokens with the claims Kubernetes binds them by.
 //!
 //! This module signs and verifies; whether the pod, node or account that a token is bound to still exists is for the
-//! caller to ask. Keys are RSA ones (`RS256`) or on the curves P-256 and P-384 (`ES256`, `ES384`). A token's header chooses neither
+//! caller to ask. Keys are RSA ones (`RS256`) or on the curves P-256 and P-384 (`ES256`, `ES384`); P-521 (`ES512`) only verifies. A token's header chooses neither
 //! algorithm nor key: it names one of those that are trusted, or is refused.
 
 mod claims;

@@ -127,3 +127,12 @@ fn files_may_hold_several_keys() {
     assert_eq!(keys[1], keys[2]);
     assert_eq!(PublicKey::all("nonsense"), Err(TokenError::Key));
 }
+
+#[test]
+fn a_signature_that_openssl_made_on_p521_is_verified() {
+    let made: serde_json::Value = serde_json::from_str(include_str!("testdata/es512.json")).unwrap();
+    let (key, token) = (PublicKey::from_jwk(&made["jwk"]).unwrap(), made["token"].as_str().unwrap());
+    assert!(Signed::parse(token).unwrap().is_by(&key));
+    let [ann, eve] = ["ann", "eve"].map(|name| URL_SAFE_NO_PAD.encode(format!(r#"{{"sub":"{name}"}}"#)));
+    assert!(!Signed::parse(&token.replace(&ann, &eve)).unwrap().is_by(&key));
+}

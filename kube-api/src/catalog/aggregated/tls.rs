@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kube_api_dial::Verifier;
 use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
 use rustls::ClientConfig;
@@ -9,19 +10,16 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
 
-use crate::net::node::anybody;
-use crate::net::outbound::roots;
+use crate::net::outbound::bundle_verifier;
 
 /// As an `APIService` has it. The error is for whoever asks for the API.
 pub(crate) fn config(spec: &Value, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| error.to_string())?;
-    let builder = if spec.get("insecureSkipTLSVerify") == Some(&Value::Bool(true)) {
-        builder.dangerous().with_custom_certificate_verifier(anybody())
-    } else {
-        builder.with_root_certificates(roots(text(spec, "/caBundle"))?)
-    };
+    let is_insecure = spec.get("insecureSkipTLSVerify") == Some(&Value::Bool(true));
+    let verifier = if is_insecure { Verifier::insecure() } else { bundle_verifier(text(spec, "/caBundle"))? };
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let Some(identity) = identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
     let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let chain = chain.map_err(|error| format!("the proxy client certificate: {error}"))?;

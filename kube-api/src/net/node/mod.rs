@@ -36,7 +36,6 @@ pub use forward::{NodeBody, forward};
 pub(crate) use pass::{carry, pass};
 pub(crate) use reach::{is_reachable, reachable};
 pub use tls::TlsConnector;
-pub(crate) use unchecked::anybody;
 pub(crate) use upgrade::{TOKEN as TOKEN_PROTOCOL, drop_token, is_asked as asks_for_upgrade};
 
 /// Where a node's kubelet listens.

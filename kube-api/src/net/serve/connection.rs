@@ -13,13 +13,13 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
 
+use super::clients::{self, Accepted};
 use super::flight::Flight;
+use super::long_url::LongUrls;
 use super::pace::Streams;
 use super::seats::{Seat, Taken};
 use super::{ClientCertificate, Credential, Failure, FrontProxy, ServeConfig};
@@ -30,7 +30,7 @@ pub(super) type Served =
 
 /// What all connections of a server share.
 pub(super) struct Server {
-    pub(super) acceptor: TlsAcceptor,
+    pub(super) tls: Arc<rustls::ServerConfig>,
     pub(super) http: auto::Builder<Streams>,
     pub(super) service: Served,
     pub(super) config: ServeConfig,
@@ -75,7 +75,7 @@ impl Server {
         }
     }
 
-    async fn handshake(&self, stream: TcpStream, peer: SocketAddr) -> Option<TlsStream<TcpStream>> {
+    async fn handshake(&self, stream: TcpStream, peer: SocketAddr) -> Option<Accepted> {
         // Small answers must not wait for an acknowledgement of the one before.
         let _ = stream.set_nodelay(true);
         let every = self.config.tcp_keepalive;
@@ -83,8 +83,8 @@ impl Server {
         if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&keepalive) {
             tracing::debug!(%peer, %error, "failed to enable TCP keepalive");
         }
-        let newest = self.config.tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
-        let accepting = newest.as_ref().unwrap_or(&self.acceptor).accept(stream);
+        let newest = self.config.tls.as_ref().map(|tls| tls.borrow().clone());
+        let accepting = clients::accept(newest.unwrap_or_else(|| Arc::clone(&self.tls)), stream);
         let accepted = tokio::time::timeout(self.config.handshake_timeout, accepting);
         match self.shutdown.run_until_cancelled(accepted).await? {
             Ok(Ok(stream)) => return Some(stream),
@@ -94,14 +94,15 @@ impl Server {
         None
     }
 
-    async fn http(&self, stream: TlsStream<TcpStream>, peer: SocketAddr, seat: &Arc<Seat>) {
-        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    async fn http(&self, (stream, rejected): Accepted, peer: SocketAddr, seat: &Arc<Seat>) {
+        let chain = stream.get_ref().1.peer_certificates().filter(|_| rejected.is_none()).unwrap_or_default();
         let certificate = chain.first().and_then(|der| ClientCertificate::parse(der));
         let credential = chain.first().and_then(|der| Credential::of(der));
         let is_proxy = self.config.front_proxies.as_ref().is_some_and(|proxies| proxies.vouch_for(chain));
         let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer);
             credential.clone().map(|credential| request.extensions_mut().insert(credential));
+            rejected.clone().map(|rejected| request.extensions_mut().insert(rejected));
             match certificate.clone() {
                 Some(proxy) if is_proxy => _ = request.extensions_mut().insert(FrontProxy(proxy)),
                 Some(client) => _ = request.extensions_mut().insert(client),
@@ -114,6 +115,8 @@ impl Server {
                 Ok::<_, Infallible>(response.map(|body| flight.carry(body)))
             }
         });
+        let protocol = stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
+        let stream = LongUrls::new(stream, protocol.as_deref());
         let mut connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let config = &self.config;
         tokio::select! {

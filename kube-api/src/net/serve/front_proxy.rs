@@ -1,15 +1,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use kube_api_dial::Verifier;
 use kube_api_pki::pki::Identity;
 use parking_lot::RwLock;
-use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::tls::certificates;
+use super::tls::{certificates, verifier};
 use super::{TlsError, tls_config};
 
 /// Front proxies: clients that have found out themselves for whom a request is, and say so in its headers. They have certificates of an
@@ -21,7 +19,7 @@ pub struct FrontProxies(Arc<RwLock<Authorities>>);
 struct Authorities {
     ca_pem: Arc<str>,
     client_ca_pem: Arc<str>,
-    verifier: Arc<dyn ClientCertVerifier>,
+    verifier: Verifier,
 }
 
 impl fmt::Debug for FrontProxies {
@@ -42,13 +40,7 @@ impl FrontProxies {
         if proxies.iter().any(|certificate| key(certificate).is_none_or(|key| keys.contains(&key))) {
             return Err(TlsError::SharedAuthority);
         }
-        let mut roots = RootCertStore::empty();
-        for certificate in proxies {
-            roots.add(certificate).map_err(|error| TlsError::Mismatch(error.into()))?;
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build();
-        let verifier = verifier.map_err(|error| TlsError::Mismatch(error.into()))?;
+        let verifier = verifier(proxies)?;
         let now = Authorities { ca_pem: ca_pem.into(), client_ca_pem: client_ca_pem.into(), verifier };
         Ok(Self(Arc::new(RwLock::new(now))))
     }
@@ -81,8 +73,8 @@ impl FrontProxies {
     /// Whether a client is one of them.
     pub(super) fn vouch_for(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((leaf, others)) = chain.split_first() else { return false };
-        let verifier = Arc::clone(&self.0.read().verifier);
-        verifier.verify_client_cert(leaf, others, UnixTime::now()).is_ok()
+        let verifier = self.0.read().verifier.clone();
+        verifier.verify_client(leaf, others, UnixTime::now()).is_ok()
     }
 }
 

@@ -1,9 +1,8 @@
 //! The glue between a listener and a service: TLS, HTTP/1.1 and HTTP/2, upgrades, limits, graceful shutdown.
 //!
 //! The caller owns the listener and decides when to stop. A client that presents a certificate from the configured CA
-//! reaches the service with a [`ClientCertificate`] among the request's extensions; a certificate from another CA fails
-//! the TLS handshake; a client with no certificate reaches the service without the extension. [`FrontProxies`] are
-//! clients of a second CA.
+//! reaches the service with a [`ClientCertificate`] among the request's extensions; a client with any other certificate,
+//! or none, reaches it without the extension. [`FrontProxies`] are clients of a second CA.
 //!
 //! Idle clients cannot lock others out: handshakes, request headers and pauses between requests have timeouts, and at
 //! the connection limit of [`ServeConfig`] an idle connection is closed to make room for the next client. A watch or an
@@ -11,6 +10,7 @@
 //! toward the limit.
 
 mod certificate;
+mod clients;
 mod config;
 mod connection;
 mod exposition;
@@ -18,6 +18,7 @@ mod files;
 mod flight;
 mod front_proxy;
 mod gather;
+mod long_url;
 mod pace;
 mod seats;
 mod tls;
@@ -34,7 +35,6 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::net::{TcpListener, TcpStream};
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::util::BoxCloneSyncService;
@@ -42,6 +42,7 @@ use tower::{Service, ServiceExt};
 
 pub use certificate::ClientCertificate;
 pub(crate) use certificate::{Credential, FrontProxy};
+pub(crate) use clients::RejectedCertificate;
 pub use config::ServeConfig;
 pub use exposition::{METRICS_CONTENT_TYPE, metrics_text};
 pub use files::TlsFiles;
@@ -71,7 +72,7 @@ where
         service.map_response(|response| response.map(|body| body.map_err(Into::into).boxed_unsync()));
     let service = BoxCloneSyncService::new(service);
     let http = connection::http(&config);
-    boxed(listener, Server { acceptor: TlsAcceptor::from(tls), http, service, config, shutdown })
+    boxed(listener, Server { tls, http, service, config, shutdown })
 }
 
 /// Not in `serve`, whose code belongs to whoever calls it.

@@ -87,10 +87,7 @@ async fn clients_are_who_their_certificate_says() {
     assert_eq!(get(address, pki.ca_pem(), Some(&alice)).await.unwrap(), "alice");
     assert_eq!(get(address, pki.ca_pem(), None).await.unwrap(), "anonymous");
     let mallory = other.client("alice", &Subject::new("alice").organization("people")).unwrap();
-    assert!(
-        get(address, pki.ca_pem(), Some(&mallory)).await.is_err(),
-        "another authority's certificate is refused"
-    );
+    assert_eq!(get(address, pki.ca_pem(), Some(&mallory)).await.unwrap(), "anonymous");
     assert!(get(address, other.ca_pem(), None).await.is_err(), "the server proves who it is");
     shutdown.cancel();
     served.await.unwrap();
@@ -109,4 +106,21 @@ fn parts_that_do_not_fit_are_refused() {
 
 fn two_named(text: &str) -> Identity {
     Identity { cert_pem: text.into(), key_pem: text.into() }
+}
+
+#[tokio::test]
+async fn a_foreign_certificate_ends_the_handshake_where_nobody_would_hear_of_it() {
+    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (pki, mallory) = (pki(dir.path()), pki(other.path()).client("m", &Subject::new("m")).unwrap());
+    let tls = tls_config(&pki.server("s", "s", &["localhost"], &[]).unwrap(), pki.ca_pem()).unwrap();
+    let mut resuming = rustls::ServerConfig::clone(&tls);
+    resuming.session_storage = rustls::server::ServerSessionMemoryCache::new(8);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = || connect(listener.local_addr().unwrap(), pki.ca_pem(), Some(&mallory), b"h2");
+    let next = async || listener.accept().await.unwrap().0;
+    let own_server = async { tokio_rustls::TlsAcceptor::from(tls).accept(next().await).await };
+    assert!(tokio::join!(own_server, client()).0.is_err());
+    assert!(
+        tokio::join!(async { clients::accept(resuming.into(), next().await).await }, client()).0.is_err()
+    );
 }

@@ -1,13 +1,16 @@
 use std::sync::Arc;
 
+use kube_api_dial::Verifier;
 use kube_api_pki::pki::Identity;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ResolvesServerCert, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
-use rustls::{RootCertStore, SupportedCipherSuite, SupportedProtocolVersion};
+use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
+
+use super::clients::Clients;
 
 /// Why a TLS configuration could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -92,24 +95,24 @@ fn limited(
     client_ca_pem: &str,
     limits: &TlsLimits,
 ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in self::certificates(client_ca_pem, "the client CA")? {
-        roots.add(certificate).map_err(mismatch)?;
-    }
+    let verifier = Arc::new(Clients(verifier(self::certificates(client_ca_pem, "the client CA")?)?));
     // The provider is named, never a process-wide default: a library must not choose for its user.
     let mut provider = default_provider();
     provider.cipher_suites.retain(|suite| limits.allow(suite));
     let provider = Arc::new(provider);
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone())
-        .allow_unauthenticated()
-        .build()
-        .map_err(mismatch)?;
     let builder =
         rustls::ServerConfig::builder_with_provider(provider).with_protocol_versions(limits.versions());
     let builder = builder.map_err(mismatch)?.with_client_cert_verifier(verifier);
     let mut config = builder.with_cert_resolver(certificates);
+    config.session_storage = Arc::new(NoServerSessionStorage {});
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
+}
+
+/// Trusts these certificates, of which none may be malformed.
+pub(super) fn verifier(trusted: Vec<CertificateDer<'static>>) -> Result<Verifier, TlsError> {
+    let (count, verifier) = (trusted.len(), Verifier::new(trusted));
+    if verifier.subjects().len() == count { Ok(verifier) } else { Err(mismatch("malformed CA certificate")) }
 }
 
 fn mismatch(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> TlsError {

@@ -17,7 +17,7 @@ use super::bearer::BootstrapTokens;
 use super::credential::bearer;
 use super::{Anonymous, Authentication, AuthenticationFile, RequestHeaders, TokenAuthenticator};
 use crate::catalog::Reader;
-use crate::net::serve::{ClientCertificate, Credential, FrontProxy};
+use crate::net::serve::{ClientCertificate, Credential, FrontProxy, RejectedCertificate};
 use crate::policy::admission::AuditAnnotations;
 
 /// What authentication needs of a server: reads, and the one write that records the use of a legacy token.
@@ -74,7 +74,7 @@ impl Authenticator {
             }
             return Ok(user);
         }
-        let Some(token) = bearer(&parts.headers) else { return self.anonymous(parts.uri.path()) };
+        let Some(token) = bearer(&parts.headers) else { return self.anonymous(parts) };
         let accepted = Box::pin(self.token(&token, &[], objects)).await?.map_err(|reason| {
             tracing::debug!(%reason, "bearer token authentication failed");
             Error::Unauthorized
@@ -86,10 +86,15 @@ impl Authenticator {
         Ok(accepted.owner.user)
     }
 
-    fn anonymous(&self, path: &str) -> Result<User> {
+    /// A client with bad credentials is not anonymous.
+    fn anonymous(&self, parts: &Parts) -> Result<User> {
+        if let Some(RejectedCertificate(reason)) = parts.extensions.get() {
+            tracing::debug!(%reason, "client certificate authentication failed");
+            return Err(Error::Unauthorized);
+        }
         let is_welcome = match &self.anonymous {
             Anonymous::Everywhere => true,
-            Anonymous::Paths(paths) => paths.iter().any(|welcome| welcome == path),
+            Anonymous::Paths(paths) => paths.iter().any(|welcome| welcome == parts.uri.path()),
             Anonymous::Nowhere => false,
         };
         if is_welcome { Ok(User::anonymous()) } else { Err(Error::Unauthorized) }

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Uri};
+use kube_api_pki::pki::Identity;
 use kube_api_schema::decode::{MediaType, decode};
 use kube_api_schema::object::text;
-use rustls::client::WantsClientCert;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
+use rustls::ClientConfig;
 use serde_json::Value;
+
+use crate::net::outbound::client_config;
 
 /// A server, and how to speak to it.
 #[derive(Debug)]
@@ -31,7 +31,9 @@ pub(super) struct Place {
 fn part(dir: &Path, of: &Value, key: &str) -> Result<Option<Vec<u8>>, String> {
     let (data, file) = (text(of, &format!("/{key}-data")), text(of, &format!("/{key}")));
     if !data.is_empty() {
-        return STANDARD.decode(data).map(Some).map_err(|error| format!("{key}-data: {error}"));
+        return kube_api_compat::base64::decode(data)
+            .map(Some)
+            .map_err(|error| format!("{key}-data: {error}"));
     }
     if file.is_empty() {
         return Ok(None);
@@ -98,33 +100,11 @@ fn tls(cluster: &Value, user: &Value, dir: &Path) -> Result<Arc<ClientConfig>, S
     if cluster.get("insecure-skip-tls-verify").is_some_and(|skip| skip == true) {
         return Err("insecure-skip-tls-verify: audit events are not sent to an unverified server".to_owned());
     }
-    let builder = trusting(part(dir, cluster, "certificate-authority")?)?;
-    let (certificate, key) = (part(dir, user, "client-certificate")?, part(dir, user, "client-key")?);
-    let Some((certificate, key)) = certificate.zip(key) else {
-        return Ok(Arc::new(builder.with_no_client_auth()));
-    };
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&certificate).collect();
-    let chain = chain.map_err(|error| format!("client-certificate: {error}"))?;
-    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| format!("client-key: {error}"))?;
-    let config = builder.with_client_auth_cert(chain, key);
-    config.map(Arc::new).map_err(|error| format!("client-certificate: {error}"))
-}
-
-/// Trusts these authorities, or those of the machine without any.
-fn trusting(authorities: Option<Vec<u8>>) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, String> {
-    let mut roots = RootCertStore::empty();
-    match authorities {
-        None => _ = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs),
-        Some(pem) => {
-            for certificate in CertificateDer::pem_slice_iter(&pem) {
-                let certificate = certificate.map_err(|error| format!("certificate-authority: {error}"))?;
-                roots.add(certificate).map_err(|error| format!("certificate-authority: {error}"))?;
-            }
-        }
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    Ok(builder.map_err(|error| error.to_string())?.with_root_certificates(roots))
+    let pem =
+        |of, key| part(dir, of, key).map(|pem| pem.map(|pem| String::from_utf8_lossy(&pem).into_owned()));
+    let identity = pem(user, "client-certificate")?.zip(pem(user, "client-key")?);
+    let identity = identity.map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem });
+    client_config(pem(cluster, "certificate-authority")?.as_deref(), identity.as_ref())
 }
 
 #[cfg(test)]
