@@ -23,6 +23,9 @@ const ROUNDS: usize = 2;
 /// How long a server that did not answer is asked after the others.
 const SUSPICION: Duration = Duration::from_secs(10);
 
+/// The most that is read of a datagram, in bytes.
+const MAX_DATAGRAM: usize = 4096;
+
 /// Asks other servers, within bounds.
 #[derive(Debug)]
 pub(super) struct Forwarder {
@@ -119,12 +122,12 @@ impl Forwarder {
         edns.set_dnssec_ok(signed);
         request.set_edns(edns);
         let bytes = request.to_vec().ok()?;
-        let response = timeout(self.patience, over_udp(upstream, &bytes, &request)).await.ok()??;
-        if !response.metadata.truncation {
-            return Some(response);
+        match timeout(self.patience, over_udp(upstream, &bytes, &request)).await.ok()?? {
+            Datagram::Whole(response) => Some(response),
+            Datagram::Truncated(part) => {
+                timeout(self.patience, over_tcp(upstream, &bytes, &request)).await.ok().flatten().or(part)
+            }
         }
-        let whole = timeout(self.patience, over_tcp(upstream, &bytes, &request)).await;
-        Some(whole.ok().flatten().unwrap_or(response))
     }
 }
 
@@ -139,7 +142,31 @@ fn answers(response: &Message, request: &Message) -> bool {
         && response.queries == request.queries
 }
 
-async fn over_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<Message> {
+/// A response over UDP.
+enum Datagram {
+    Whole(Message),
+    /// With what there is of it, if that can be read: some servers cut in the middle of a record, or leave out the question.
+    Truncated(Option<Message>),
+}
+
+impl Datagram {
+    /// `None` if it is no response to the request.
+    fn read(bytes: &[u8], request: &Message) -> Option<Self> {
+        const RESPONSE: u8 = 0x80;
+        const TRUNCATED: u8 = 0x02;
+        let flags = bytes.strip_prefix(&request.metadata.id.to_be_bytes())?.first()?;
+        let response = Message::from_vec(bytes).ok().filter(|response| answers(response, request));
+        // Others ignore the size that the request allows, and the kernel cuts their response.
+        let is_cut = flags & TRUNCATED != 0 || bytes.len() == MAX_DATAGRAM;
+        if flags & RESPONSE != 0 && is_cut {
+            Some(Self::Truncated(response))
+        } else {
+            response.map(Self::Whole)
+        }
+    }
+}
+
+async fn over_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<Datagram> {
     let any: SocketAddr = match upstream {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
@@ -148,11 +175,10 @@ async fn over_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Opti
     let socket = UdpSocket::bind(any).await.ok()?;
     socket.connect(upstream).await.ok()?;
     socket.send(bytes).await.ok()?;
-    let mut buffer = [0; 4096];
+    let mut buffer = [0; MAX_DATAGRAM];
     loop {
         let length = socket.recv(&mut buffer).await.ok()?;
-        let response = buffer.get(..length).and_then(|bytes| Message::from_vec(bytes).ok());
-        if let Some(response) = response.filter(|response| answers(response, request)) {
+        if let Some(response) = Datagram::read(buffer.get(..length)?, request) {
             return Some(response);
         }
     }
@@ -167,4 +193,27 @@ async fn over_tcp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Opti
     let mut answer = vec![0; length.into()];
     stream.read_exact(&mut answer).await.ok()?;
     Message::from_vec(&answer).ok().filter(|response| answers(response, request))
+}
+
+#[cfg(test)]
+mod tests {
+    use hickory_proto::rr::RecordType;
+
+    use super::*;
+
+    #[test]
+    fn a_truncated_response_need_not_be_readable() {
+        let mut request = Message::new(7, MessageType::Query, OpCode::Query);
+        request.add_query(Query::query(Name::from_ascii("a.example.").unwrap(), RecordType::A));
+        let read = |id: u8, flags: u8, length: usize| {
+            let mut bytes = request.to_vec().unwrap();
+            (bytes[1], bytes[2]) = (id, flags);
+            // It announces an answer, which is not there or is nothing but ones.
+            bytes[7] = 1;
+            bytes.resize(length, 0xff);
+            Datagram::read(&bytes, &request).map(|found| matches!(found, Datagram::Truncated(None)))
+        };
+        assert_eq!([read(7, 0x82, 12), read(7, 0x82, 30), read(7, 0x80, MAX_DATAGRAM)], [Some(true); 3]);
+        assert_eq!([read(8, 0x82, 30), read(7, 0x02, 30), read(7, 0x80, 30)], [None; 3]);
+    }
 }

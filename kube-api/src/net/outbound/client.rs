@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION, USER_AGENT};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -26,6 +26,7 @@ const MAX_ANSWER: usize = 3 * 1024 * 1024;
 /// Connections to one target that are kept for later, and for how long.
 const MAX_IDLE: usize = 8;
 const IDLE_TIME: Duration = Duration::from_secs(30);
+const MAX_REDIRECTS: usize = 10;
 
 type Connection = SendRequest<Full<Bytes>>;
 
@@ -41,6 +42,7 @@ pub(crate) struct Client {
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     pub(crate) body: Bytes,
+    location: Option<String>,
 }
 
 impl Client {
@@ -58,7 +60,30 @@ impl Client {
         let address = format!("{}?timeout={}s", self.target.url, timeout.as_secs().max(1));
         let failed = |reason: String| format!("Post {address:?}: {reason}");
         let size = body.len();
-        self.counted(("POST", size), timeout, self.exchange(lookup, body, timeout)).await.map_err(failed)
+        let call = self.follow(lookup, Some(body), timeout);
+        self.counted(("POST", size), timeout, call).await.map_err(failed)
+    }
+
+    /// A POST of the body, or a GET without one, through all redirects. Those that would turn a POST into a GET are the answer.
+    pub(super) async fn follow(
+        &self,
+        lookup: &dyn Lookup,
+        body: Option<Bytes>,
+        timeout: Duration,
+    ) -> Result<Reply, String> {
+        let mut next = None;
+        for _ in 0..MAX_REDIRECTS {
+            let client = next.as_ref().unwrap_or(self);
+            let reply = client.exchange(lookup, body.as_ref(), timeout).await?;
+            let target = match (reply.status.as_u16(), &reply.location, &body) {
+                (307 | 308, Some(location), _) | (301..=303, Some(location), None) => {
+                    client.target.redirected(location)?
+                }
+                _ => return Ok(reply),
+            };
+            next = Some(Self::new(target));
+        }
+        Err(format!("stopped after {MAX_REDIRECTS} redirects"))
     }
 
     /// Waits for the answer to a call of this method that sends so many bytes, no longer than allowed, and counts it.
@@ -76,15 +101,20 @@ impl Client {
         answered
     }
 
-    async fn exchange(&self, lookup: &dyn Lookup, body: Bytes, timeout: Duration) -> Result<Reply, String> {
-        if let Some(webhook) = lookup.webhook(&self.target.host) {
-            let review = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
+    async fn exchange(
+        &self,
+        lookup: &dyn Lookup,
+        body: Option<&Bytes>,
+        timeout: Duration,
+    ) -> Result<Reply, String> {
+        if let Some((webhook, body)) = lookup.webhook(&self.target.host).zip(body) {
+            let review = serde_json::from_slice(body).map_err(|error| error.to_string())?;
             let answer = webhook.review(self.target.path_or_root(), review).await?;
-            return Ok(Reply { status: StatusCode::OK, body: answer.to_string().into() });
+            return Ok(Reply { status: StatusCode::OK, body: answer.to_string().into(), location: None });
         }
         // A connection that was kept may have ended meanwhile; the request has not gone anywhere then.
         while let Some(mut connection) = self.kept() {
-            match connection.try_send_request(self.request(body.clone(), timeout)?).await {
+            match connection.try_send_request(self.request(body, timeout)?).await {
                 Ok(response) => return self.read(response, connection).await,
                 Err(mut error) => {
                     if error.take_message().is_none() {
@@ -104,21 +134,26 @@ impl Client {
         idle.pop().map(|(_, connection)| connection)
     }
 
-    fn request(&self, body: Bytes, timeout: Duration) -> Result<Request<Full<Bytes>>, String> {
+    fn request(&self, body: Option<&Bytes>, timeout: Duration) -> Result<Request<Full<Bytes>>, String> {
         let path = self.target.path_or_root();
         let and = if path.contains('?') { '&' } else { '?' };
-        let mut request = Request::post(format!("{path}{and}timeout={}s", timeout.as_secs().max(1)))
-            .header(HOST, self.target.authority())
-            .header(CONTENT_TYPE, "application/json")
-            .header(ACCEPT, "application/json")
-            .header(USER_AGENT, "kube-apiserver-admission");
+        let request = match body {
+            Some(_) => Request::post(format!("{path}{and}timeout={}s", timeout.as_secs().max(1)))
+                .header(CONTENT_TYPE, "application/json")
+                .header(ACCEPT, "application/json")
+                .header(USER_AGENT, "kube-apiserver-admission"),
+            None => Request::get(path)
+                .header(ACCEPT, "application/json, */*")
+                .header(USER_AGENT, "kube-apiserver"),
+        };
+        let mut request = request.header(HOST, self.target.authority());
         if let Some(authorization) = &self.target.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        request.body(Full::new(body)).map_err(|error| error.to_string())
+        request.body(Full::new(body.cloned().unwrap_or_default())).map_err(|error| error.to_string())
     }
 
-    pub(super) async fn dial(&self, lookup: &dyn Lookup) -> Result<Connection, String> {
+    async fn dial(&self, lookup: &dyn Lookup) -> Result<Connection, String> {
         let stream = self.open(lookup).await?;
         let name = ServerName::try_from(self.target.host.clone()).map_err(|error| error.to_string())?;
         let tls = tokio_rustls::TlsConnector::from(Arc::clone(&self.target.tls));
@@ -161,18 +196,19 @@ impl Client {
         Err(last)
     }
 
-    pub(super) async fn read(
+    async fn read(
         &self,
         response: http::Response<hyper::body::Incoming>,
         connection: Connection,
     ) -> Result<Reply, String> {
         let status = response.status();
+        let location = response.headers().get(LOCATION).and_then(|to| to.to_str().ok()).map(str::to_owned);
         let body = Limited::new(response.into_body(), MAX_ANSWER).collect().await;
         let body = body.map_err(|error| error.to_string())?.to_bytes();
         let mut idle = self.idle.lock();
         if idle.len() < MAX_IDLE {
             idle.push((Instant::now(), connection));
         }
-        Ok(Reply { status, body })
+        Ok(Reply { status, body, location })
     }
 }

@@ -2,9 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use http::HeaderValue;
+use kube_api_compat::base64;
 use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
 use serde_json::Value;
@@ -34,7 +32,7 @@ impl Target {
     }
 
     fn of_text(text: &str, folder: PathBuf) -> Result<Self, String> {
-        let config: Value = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+        let config: Value = kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
         let context = entry(&config, "context", self::text(&config, "/current-context"))?;
         let cluster = entry(&config, "cluster", self::text(context, "/cluster"))?;
         let user = match self::text(context, "/user") {
@@ -53,9 +51,11 @@ impl Target {
         let identity = user.pem("client-certificate")?.zip(user.pem("client-key")?);
         let identity = identity.map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem });
         let tls = client_config(authorities.as_deref(), identity.as_ref())?;
-        let mut target = Self::named(self::text(cluster.fields, "/server"), tls)?;
-        target.authorization = user.authorization()?;
-        Ok(target)
+        let target = Self::named(self::text(cluster.fields, "/server"), tls)?;
+        match user.token()? {
+            Some(token) => target.with_token(&token),
+            None => Ok(target),
+        }
     }
 }
 
@@ -86,22 +86,17 @@ impl Part<'_> {
         match self.text(&format!("{name}-data")) {
             "" => self.file(name),
             data => {
-                let pem = STANDARD.decode(data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+                let pem = base64::decode(data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
                 pem.map(Some).ok_or_else(|| format!("{name}-data is no text in base64"))
             }
         }
     }
 
-    fn authorization(&self) -> Result<Option<HeaderValue>, String> {
-        let token = match self.text("token") {
+    fn token(&self) -> Result<Option<String>, String> {
+        Ok(match self.text("token") {
             "" => self.file("tokenFile")?.map(|token| token.trim().to_owned()),
             token => Some(token.to_owned()),
-        };
-        let Some(token) = token else { return Ok(None) };
-        let header = HeaderValue::from_str(&format!("Bearer {token}"));
-        let mut header = header.map_err(|_| "the token of the user cannot be sent".to_owned())?;
-        header.set_sensitive(true);
-        Ok(Some(header))
+        })
     }
 }
 

@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::Request;
-use http::header::{ACCEPT, USER_AGENT};
-use http_body_util::Full;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use serde_json::Value;
@@ -38,25 +35,23 @@ impl Client {
         self.post(&Nothing, body, timeout).await
     }
 
-    /// Reads a JSON document there.
-    pub(crate) async fn document(&self, timeout: Duration) -> Result<Value, String> {
-        let failed = |reason: String| format!("Get {:?}: {reason}", self.target.url);
-        let reply = self.counted(("GET", 0), timeout, self.get()).await.map_err(failed)?;
-        // A redirection is an answer like every other that is none. What stands in it is a stranger's, and not repeated.
-        if reply.status != http::StatusCode::OK {
-            return Err(failed(format!("the server answered {}", reply.status)));
+    /// Reads what is there.
+    pub(crate) async fn fetch(&self, timeout: Duration) -> Result<Bytes, String> {
+        let reply = self.counted(("GET", 0), timeout, self.follow(&Nothing, None, timeout)).await;
+        match reply.map_err(|reason| self.failed(&reason))? {
+            reply if reply.status.is_success() => Ok(reply.body),
+            // What stands in it is a stranger's, and not repeated.
+            reply => Err(self.failed(&format!("the server answered {}", reply.status))),
         }
-        serde_json::from_slice(&reply.body).map_err(|_| failed("the response is not JSON".to_owned()))
     }
 
-    async fn get(&self) -> Result<Reply, String> {
-        let request = Request::get(self.target.path_or_root())
-            .header(http::header::HOST, self.target.authority())
-            .header(ACCEPT, "application/json")
-            .header(USER_AGENT, "kube-apiserver");
-        let request = request.body(Full::default()).map_err(|error| error.to_string())?;
-        let mut connection = self.dial(&Nothing).await?;
-        let sent = connection.send_request(request).await;
-        self.read(sent.map_err(|error| error.to_string())?, connection).await
+    /// Reads a JSON document there.
+    pub(crate) async fn document(&self, timeout: Duration) -> Result<Value, String> {
+        serde_json::from_slice(&self.fetch(timeout).await?)
+            .map_err(|_| self.failed("the response is not JSON"))
+    }
+
+    fn failed(&self, reason: &str) -> String {
+        format!("Get {:?}: {reason}", self.target.url)
     }
 }

@@ -1,17 +1,15 @@
 //! Where a call goes: a URL, or a Service of the cluster.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Uri};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use serde_json::Value;
+
+use super::tls::{bundle_verifier, config_with};
 
 /// What a `clientConfig` says.
 #[derive(Debug, Clone)]
@@ -31,17 +29,10 @@ pub(crate) struct Target {
     is_hearsay: bool,
 }
 
-/// Those that the machine trusts.
-pub(super) static SYSTEM: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    Arc::new(roots)
-});
-
 impl Target {
     /// Reads a `clientConfig`.
     pub(crate) fn new(config: &Value) -> Result<Self, String> {
-        let tls = trusting(config.get("caBundle").and_then(Value::as_str).unwrap_or_default())?;
+        let tls = config_with(bundle_verifier(text(config, "/caBundle"))?, None)?;
         if let Some(service) = config.get("service").filter(|service| service.is_object()) {
             let part = |key: &str| service.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
             let port = service.get("port").and_then(Value::as_u64).and_then(|port| u16::try_from(port).ok());
@@ -74,7 +65,34 @@ impl Target {
     /// An https URL that this target has named. On the same host it is as good as if an administrator had.
     pub(crate) fn referred(&self, url: &str) -> Result<Self, String> {
         let target = Self::named(url, Arc::clone(&self.tls))?;
-        Ok(Self { is_hearsay: target.host != self.host, ..target })
+        Ok(Self { is_hearsay: self.is_hearsay || target.host != self.host, ..target })
+    }
+
+    /// Where a `Location` leads. Only the same host and port stay a Service and get the credentials.
+    pub(super) fn redirected(&self, location: &str) -> Result<Self, String> {
+        let (here, path) = (self.authority(), self.path_or_root().split('?').next().unwrap_or_default());
+        let location = location.split('#').next().unwrap_or_default();
+        let url = match location.split_once(['/', '?']) {
+            Some((scheme, _)) if scheme.ends_with(':') => location.to_owned(),
+            _ if location.starts_with("//") => format!("https:{location}"),
+            _ if location.starts_with('/') => format!("https://{here}{location}"),
+            _ if location.starts_with('?') => format!("https://{here}{path}{location}"),
+            _ => format!("https://{here}{}/{location}", path.rsplit_once('/').unwrap_or_default().0),
+        };
+        let next = self.referred(&url).map_err(|_| "redirected to something that is no https URL")?;
+        Ok(if next.authority() == here {
+            Self { url: next.url, path: next.path, ..self.clone() }
+        } else {
+            next
+        })
+    }
+
+    /// The same with a bearer token.
+    pub(crate) fn with_token(self, token: &str) -> Result<Self, String> {
+        let mut header =
+            HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| "the token cannot be sent")?;
+        header.set_sensitive(true);
+        Ok(Self { authorization: Some(header), ..self })
     }
 
     /// Host and port as requests name them.
@@ -119,31 +137,6 @@ pub(crate) fn resolve(service: &Value, name: &str, port: u16) -> Result<(String,
     }
 }
 
-/// The authorities of a bundle (PEM, in base64), or those of the machine if there is none.
-pub(crate) fn roots(bundle: &str) -> Result<Arc<RootCertStore>, String> {
-    if bundle.is_empty() {
-        return Ok(Arc::clone(&SYSTEM));
-    }
-    let pem =
-        STANDARD.decode(bundle).map_err(|error| format!("unable to load root certificates: {error}"))?;
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&pem) {
-        let certificate =
-            certificate.map_err(|error| format!("unable to load root certificates: {error}"))?;
-        roots.add(certificate).map_err(|error| format!("unable to load root certificates: {error}"))?;
-    }
-    Ok(Arc::new(roots))
-}
-
-/// Trust in these authorities.
-fn trusting(bundle: &str) -> Result<Arc<ClientConfig>, String> {
-    let roots = roots(bundle)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| error.to_string())?;
-    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -175,6 +168,27 @@ mod tests {
             let found = resolve(&service(spec), "hook", port).map(|(host, port)| format!("{host}:{port}"));
             assert_eq!(found.unwrap_or_else(|error| error), expected);
         }
+    }
+
+    #[test]
+    fn a_redirect_takes_nothing_along_to_another_host() {
+        let service = json!({"service": {"name": "a", "namespace": "n", "path": "/x/y"}});
+        let first = Target::new(&service).unwrap().with_token("t").unwrap();
+        for (location, url, is_same) in [
+            ("/z?q=/1#f", "https://a.n.svc/z?q=/1", true),
+            ("z", "https://a.n.svc/x/z", true),
+            ("?q", "https://a.n.svc/x/y?q", true),
+            ("https://a.n.svc:443/z", "https://a.n.svc:443/z", true),
+            ("//b.example/z", "https://b.example/z", false),
+        ] {
+            let next = first.redirected(location).unwrap();
+            assert_eq!(
+                (next.url.as_str(), next.is_service(), next.authorization.is_some()),
+                (url, is_same, is_same)
+            );
+            assert!(!next.redirected("/again").unwrap().is_named(), "{location}");
+        }
+        assert!(first.redirected("http://a.n.svc/z").is_err());
     }
 
     #[test]

@@ -35,10 +35,10 @@
 //!
 //! # Limits
 //! - [`AuthenticationFile`] and [`AuthorizationFile`] are reloaded when they change, along with the kubeconfigs they
-//!   name; other token and policy files are read once, at startup. Distributed claims of a token are not fetched.
+//!   name; other token and policy files are read once, at startup.
 //! - Webhooks are called over HTTPS, and their certificates are always verified; a kubeconfig that asks for a proxy or
 //!   an exec credential plugin is rejected.
-//! - Signatures on the curve P-521 (`ES512`) are not verified.
+//! - An OIDC provider's keys are fetched again after an hour, and stay good while it is down.
 //! - Authorizers see field selectors, but not label selectors.
 
 mod abac;

@@ -10,6 +10,7 @@ mod finish;
 mod impersonate;
 mod queue;
 mod route;
+mod unread;
 
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ use kube_api_storage::user::User;
 
 use super::{Inner, ResponseFuture};
 use arrival::{Arrival, Record};
+use unread::Unread;
 
 /// A request's body, whatever its type was; of an error only the text is kept.
 pub(super) type Incoming = UnsyncBoxBody<Bytes, String>;
@@ -54,9 +56,14 @@ impl Inner {
     pub(super) fn answered(self: Arc<Self>, request: Request<Incoming>) -> ResponseFuture {
         Box::pin(async move {
             let (parts, body) = request.into_parts();
+            let (body, unread) = Unread::watch(&parts, body);
             let mut record = Record::new(&self, &parts);
             let result = self.steps(Arrival::new(parts, &mut record), body).await;
-            Ok(self.finish(record, result).await)
+            let mut response = self.finish(record, result).await;
+            if let Some(unread) = unread {
+                unread.settle(&mut response).await;
+            }
+            Ok(response)
         })
     }
 

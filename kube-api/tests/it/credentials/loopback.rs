@@ -14,7 +14,7 @@ use kube_api::serve::tls_config;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-/// What is answered at a path, given the server's own URL and the body: a status and a document, or the place to go to.
+/// What is answered at a path, given the server's own URL and the body: a status and a document, plain text, or the place to go to.
 type Script = dyn Fn(&str, &str, &Value) -> (u16, Value) + Send + Sync;
 
 /// See the module.
@@ -83,6 +83,7 @@ async fn answer(
     let (code, document) = script(own, &path, &serde_json::from_slice(&body).unwrap_or_default());
     let response = Response::builder().status(code);
     Ok(match document.as_str() {
+        Some(text) if code == 200 => response.body(Full::from(text.to_owned())),
         Some(place) => response.header("location", place).body(Full::default()),
         None => response.body(Full::from(document.to_string())),
     }

@@ -1,11 +1,15 @@
 //! Users of an OpenID Connect provider.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kube_api::auth::{Authentication, AuthenticationConfiguration, ClassicProvider};
 use kube_api::token::{Audiences, Claims, Signer};
 use kube_api::{ApiServer, Clock};
 use kube_store::MemoryStore;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 
 use super::loopback::Loopback;
@@ -92,7 +96,7 @@ async fn a_provider_vouches_for_its_users() {
 async fn a_provider_leads_nowhere_else() {
     let key = key();
     let provider = Loopback::start(|own, path, _| match path {
-        "/moved" => (302, format!("{own}/there").into()),
+        "/moved" => (302, (own.replace("127.0.0.1", "localhost") + "/there").into()),
         "/false" => (200, json!({"issuer": "https://other", "jwks_uri": format!("{own}/there")})),
         // A host that only the provider names is none of this machine's.
         "/inside" => {
@@ -127,5 +131,74 @@ async fn flags_describe_one_provider() {
         if code == 201 {
             assert_eq!(user(&answer).0, format!("{}#ann", provider.url));
         }
+    }
+}
+
+/// A token of an issuer for Ann, with further claims.
+fn token(key: &str, issuer: &str, more: Value) -> String {
+    let signer = Signer::from_pem(key, issuer).unwrap();
+    let mut claims = json!({"iss": issuer, "sub": "ann", "aud": "kubernetes", "exp": Clock::system().now().as_second() + 86_400});
+    claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    let header = json!({"alg": "ES256", "kid": signer.jwks()["keys"][0]["kid"]});
+    let message = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let (der, random) =
+        (rcgen::KeyPair::from_pem(key).unwrap().serialize_der(), ring::rand::SystemRandom::new());
+    let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &random).unwrap();
+    format!("{message}.{}", URL_SAFE_NO_PAD.encode(pair.sign(&random, message.as_bytes()).unwrap()))
+}
+
+#[tokio::test]
+async fn groups_may_be_a_distributed_claim() {
+    let (key, other) = (key(), key());
+    let (own_key, keys) = (key.clone(), Signer::from_pem(&key, "").unwrap().jwks());
+    let provider = Loopback::start(move |own, path, _| match path {
+        CONFIGURATION => (200, json!({"issuer": own, "jwks_uri": format!("{own}/moved")})),
+        "/moved" => (302, "/keys".into()),
+        "/keys" => (200, keys.clone()),
+        "/good" => (200, token(&own_key, own, json!({"groups": ["far"]})).into()),
+        "/forged" => (200, token(&other, own, json!({"groups": ["far"]})).into()),
+        "/for-others" => (200, token(&own_key, own, json!({"groups": ["far"], "aud": "x"})).into()),
+        _ => (404, json!({})),
+    })
+    .await;
+    let mut classic = ClassicProvider::new(provider.url.as_str(), "kubernetes");
+    (classic.ca_pem, classic.groups_claim) = (provider.ca_pem.clone(), "groups".to_owned());
+    classic.signing_algorithms = vec!["ES256".to_owned()];
+    let mut authentication = Authentication::default();
+    authentication.tokens.push(Arc::new(classic.users(&[], Clock::system()).unwrap()));
+    let server = server(authentication).await;
+    let from = |path: &str| {
+        let source = json!({"endpoint": format!("{}{path}", provider.url), "access_token": "t"});
+        token(&key, &provider.url, json!({"_claim_names": {"groups": "s"}, "_claim_sources": {"s": source}}))
+    };
+    assert_eq!(user(&whoami(&server, &from("/good")).await).1, ["far", "system:authenticated"]);
+    for path in ["/forged", "/for-others", "/missing"] {
+        assert_eq!(whoami(&server, &from(path)).await.code, 401, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn keys_outlast_an_outage_but_not_their_withdrawal() {
+    let key = key();
+    let published = Arc::new(Mutex::new((200, Signer::from_pem(&key, "").unwrap().jwks())));
+    let keys = Arc::clone(&published);
+    let provider = Loopback::start(move |own, path, _| match path {
+        CONFIGURATION => (200, json!({"issuer": own, "jwks_uri": format!("{own}/keys")})),
+        _ => keys.lock().unwrap().clone(),
+    })
+    .await;
+    let (server, token) = (trusting(&provider, json!({})).await, token(&key, &provider.url, json!({})));
+    assert_eq!(whoami(&server, &token).await.code, 201);
+    let later = async |answer| {
+        *published.lock().unwrap() = answer;
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(7200)).await;
+        tokio::time::resume();
+    };
+    later((503, json!({}))).await;
+    assert_eq!((whoami(&server, &token).await.code, provider.count("/keys")), (201, 2));
+    later((200, json!({"keys": []}))).await;
+    while whoami(&server, &token).await.code != 401 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

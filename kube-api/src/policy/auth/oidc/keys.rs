@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use crate::net::outbound::{Client, Target};
 
 /// How long one document may take.
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// For how long keys are good: one that was withdrawn verifies nothing afterwards.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+/// After this time keys are fetched again, so that a withdrawn one stops verifying. While the provider is down they stay good.
 const GOOD: Duration = Duration::from_secs(3600);
 /// How soon a provider is asked again, whatever tokens come.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ pub(super) struct Keys {
     document: Client,
     known: Mutex<Known>,
     /// Whoever asks the provider has it; others wait and find what came.
-    turn: tokio::sync::Mutex<()>,
+    turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -41,28 +41,48 @@ struct Known {
 }
 
 impl Known {
-    /// Whether one of the keys has signed a token and is recent enough.
     fn verify(&self, signed: &Signed<'_>) -> bool {
-        let is_good = self.fetched.is_some_and(|fetched| fetched.elapsed() < GOOD);
-        is_good && self.keys.iter().any(|key| signed.is_by(key))
+        self.keys.iter().any(|key| signed.is_by(key))
+    }
+
+    fn is_fresh(&self) -> bool {
+        self.fetched.is_some_and(|fetched| fetched.elapsed() < GOOD)
+    }
+
+    fn may_ask(&self) -> bool {
+        self.asked.is_none_or(|asked| asked.elapsed() >= PAUSE)
     }
 }
 
 impl Keys {
     /// `document` may stand elsewhere than the issuer says.
-    pub(super) fn new(issuer: &str, document: Target) -> Self {
+    pub(super) fn new(issuer: &str, document: Target) -> Arc<Self> {
         let (issuer, document) = (issuer.to_owned(), Client::new(document));
-        Self { issuer, document, known: Mutex::default(), turn: tokio::sync::Mutex::default() }
+        Arc::new(Self { issuer, document, known: Mutex::default(), turn: Arc::default() })
+    }
+
+    /// Where an issuer's discovery document usually is.
+    pub(super) fn discovery_url(issuer: &str) -> String {
+        format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'))
+    }
+
+    /// A URL that the provider has named.
+    pub(super) fn referred(&self, url: &str) -> Result<Target, String> {
+        self.document.target.referred(url)
     }
 
     /// Whether the provider has signed a token. A key that is not known yet is a reason to ask, but not often.
-    pub(super) async fn verify(&self, signed: &Signed<'_>) -> Result<(), TokenError> {
-        if self.known().verify(signed) {
+    pub(super) async fn verify(self: &Arc<Self>, signed: &Signed<'_>) -> Result<(), TokenError> {
+        let mut known = self.known();
+        if (known.is_fresh() || known.failure.is_some()) && known.verify(signed) {
+            if !known.is_fresh() && known.may_ask() {
+                self.ask_meanwhile();
+            }
             return Ok(());
         }
         let _turn = self.turn.lock().await;
-        let mut known = self.known();
-        if !known.verify(signed) && known.asked.is_none_or(|asked| asked.elapsed() >= PAUSE) {
+        known = self.known();
+        if known.may_ask() {
             known = self.ask(known).await;
         }
         match known.failure {
@@ -70,6 +90,15 @@ impl Keys {
             Some(reason) => Err(TokenError::Unavailable(reason)),
             None => Err(TokenError::Signature),
         }
+    }
+
+    /// No request waits for a provider that is known to be down.
+    fn ask_meanwhile(self: &Arc<Self>) {
+        let (Ok(turn), this) = (Arc::clone(&self.turn).try_lock_owned(), Arc::clone(self)) else { return };
+        tokio::spawn(async move {
+            this.ask(this.known()).await;
+            drop(turn);
+        });
     }
 
     fn known(&self) -> Known {
@@ -94,7 +123,7 @@ impl Keys {
         if text(&document, "/issuer") != self.issuer {
             return Err(format!("the document is that of another issuer than {:?}", self.issuer));
         }
-        let keys = Client::new(self.document.target.referred(text(&document, "/jwks_uri"))?);
+        let keys = Client::new(self.referred(text(&document, "/jwks_uri"))?);
         let keys = keys.document(TIMEOUT).await?;
         let keys = keys.get("keys").and_then(Value::as_array).into_iter().flatten().take(MAX_KEYS);
         Ok(keys.filter_map(PublicKey::from_jwk).collect())

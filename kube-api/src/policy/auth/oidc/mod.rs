@@ -5,12 +5,15 @@
 
 mod check;
 mod classic;
+mod distributed;
 mod file;
 mod keys;
 mod mapping;
 
 #[cfg(test)]
 mod tests;
+
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_api_clock::Clock;
@@ -54,7 +57,8 @@ struct Provider {
     /// The algorithms that its tokens may name; any that fits the key if there are none here.
     algorithms: Vec<String>,
     mapping: Mapping,
-    keys: Keys,
+    keys: Arc<Keys>,
+    others: distributed::Issuers,
     clock: Clock,
 }
 
@@ -101,20 +105,34 @@ impl Provider {
         let Checked { issuer, mapping } = checked;
         let authorities = Some(issuer.certificate_authority.as_str()).filter(|pem| !pem.is_empty());
         let tls = client_config(authorities, None)?;
-        let usual = || format!("{}/.well-known/openid-configuration", issuer.url.trim_end_matches('/'));
+        let usual = || Keys::discovery_url(&issuer.url);
         let document = issuer.discovery_url.clone().filter(|url| !url.is_empty()).unwrap_or_else(usual);
         let keys = Keys::new(&issuer.url, Target::named(&document, tls)?);
-        Ok(Self { issuer: issuer.url, audiences: issuer.audiences, algorithms, mapping, keys, clock })
+        let others = distributed::Issuers::default();
+        Ok(Self { issuer: issuer.url, audiences: issuer.audiences, algorithms, mapping, keys, others, clock })
     }
 
     async fn user(&self, signed: &Signed<'_>) -> Result<User, TokenError> {
+        let mut claims = self.verified(signed, &self.keys).await?;
+        let refused =
+            |reason| TokenError::Claims(format!("oidc: could not expand distributed claims: {reason}"));
+        Box::pin(self.expand(&mut claims)).await.map_err(refused)?;
+        self.mapping.user(&claims).map_err(|reason| TokenError::Claims(format!("oidc: {reason}")))
+    }
+
+    /// The claims of a token that one of these keys has signed for this cluster.
+    async fn verified(
+        &self,
+        signed: &Signed<'_>,
+        keys: &Arc<Keys>,
+    ) -> Result<Map<String, Value>, TokenError> {
         if !self.algorithms.is_empty() && !self.algorithms.iter().any(|known| known == signed.algorithm()) {
             return Err(TokenError::Foreign);
         }
-        self.keys.verify(signed).await?;
+        keys.verify(signed).await?;
         let claims: Map<String, Value> = signed.claims()?;
         self.check(&claims)?;
-        self.mapping.user(&claims).map_err(|reason| TokenError::Claims(format!("oidc: {reason}")))
+        Ok(claims)
     }
 
     /// Whether a token is meant for this cluster, now.
