@@ -30,12 +30,14 @@ type Document = (HeaderValue, Arc<Vec<Group>>);
 
 #[derive(Deserialize)]
 struct List {
+    #[serde(default)]
     items: Vec<Group>,
 }
 
 #[derive(Debug, Deserialize)]
 struct Group {
     metadata: Name,
+    #[serde(default)]
     versions: Vec<Version>,
 }
 
@@ -61,6 +63,7 @@ struct Resource {
     resource: String,
     response_kind: Option<Kind>,
     scope: String,
+    #[serde(default)]
     verbs: Vec<String>,
 }
 
@@ -109,7 +112,7 @@ async fn document(
         is_whole.and_then(|ty| ty.to_str().ok()).is_some_and(|ty| ty.contains("APIGroupDiscoveryList"));
     let Some(tag) = tag.filter(|_| is_whole && answer.status().is_success()) else { return Ok(None) };
     let bytes = answer.into_body().collect_bytes().await?;
-    let list: List = serde_json::from_slice(&bytes).map_err(kube::Error::SerdeError)?;
+    let list: List = kube_api_compat::json::from_slice(&bytes).map_err(kube::Error::SerdeError)?;
     Ok(Some((tag, Arc::new(list.items))))
 }
 

@@ -1,5 +1,6 @@
 //! Applying configurations on the server.
 
+use kube_api_compat::yaml::Document;
 use kube_api_kinds::apply;
 use kube_api_kinds::apply::{Compared, Live, Operation, Refusal, Scope};
 use kube_api_kinds::kinds::Part;
@@ -48,17 +49,9 @@ impl Configuration {
 
 /// The complaint about a key that occurs twice, in the words of the parser that upstream uses.
 fn duplicate(body: &[u8], path: &str) -> String {
-    let options = serde_saphyr::options! {
-        duplicate_keys: serde_saphyr::options::DuplicateKeyPolicy::Error,
-        with_snippet: false,
-        budget: serde_saphyr::budget! { max_depth: 128 },
-    };
-    let error = serde_saphyr::from_slice_with_options::<Value>(body, options).err();
-    let line = error.and_then(|error| error.location()).map_or(0, |location| location.line());
-    let key = path.rsplit('.').next().unwrap_or(path);
-    format!(
-        "error converting YAML to JSON: yaml: unmarshal errors:\n  line {line}: key {key:?} already set in map"
-    )
+    let found = Document::from_slice(body).and_then(Document::strict).err();
+    let cause = found.map_or_else(|| format!("key {path:?} already set in map"), |error| error.to_string());
+    format!("error converting YAML to JSON: yaml: unmarshal errors:\n  {cause}")
 }
 
 impl Registry {

@@ -10,6 +10,7 @@ use kube::Client;
 use kube::api::{ListParams, Request};
 use kube::core::Selector;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 
 /// The time that a measurement covers, where it does not say so.
@@ -106,6 +107,11 @@ fn query(objects: Option<&str>, metric: &MetricIdentifier) -> String {
 }
 
 impl Source<'_> {
+    async fn list<T: DeserializeOwned>(&self, request: http::Request<Vec<u8>>) -> kube::Result<List<T>> {
+        let text = self.client.request_text(request).await?;
+        kube_api_compat::json::from_slice(text.as_bytes()).map_err(kube::Error::SerdeError)
+    }
+
     /// Reads what a metric says now.
     pub(super) async fn read(&self, metric: &MetricSpec) -> Result<Reading, String> {
         if let Some(resource) = &metric.resource {
@@ -131,7 +137,7 @@ impl Source<'_> {
         let params = ListParams::default().labels(&self.target.selector);
         let request = Request::new(path).list(&params).map_err(|error| error.to_string())?;
         let failed = |why: &str| format!("unable to get metrics for resource {resource}: {why}");
-        let list = self.client.request::<List<Usage>>(request).await;
+        let list = self.list::<Usage>(request).await;
         let list = list.map_err(|error| {
             let why = Unread::of(error).of_resource("pods.metrics.k8s.io");
             failed(&format!("unable to fetch metrics from resource metrics API: {why}"))
@@ -153,7 +159,7 @@ impl Source<'_> {
         let uri = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
         let request =
             http::Request::get(uri).body(Vec::new()).map_err(|error| Unread::Said(error.to_string()))?;
-        Ok(self.client.request::<List<Value>>(request).await.map_err(Unread::of)?.items)
+        Ok(self.list::<Value>(request).await.map_err(Unread::of)?.items)
     }
 
     /// Values of the group for metrics of one's own, in the newest version that is served.

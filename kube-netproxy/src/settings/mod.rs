@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use jiff::SignedDuration;
+use kube_api_compat::yaml;
 use serde_json::Value;
 
 use crate::{Config, Error, Result};
@@ -142,11 +143,11 @@ fn unreadable(error: impl std::fmt::Display) -> Error {
 }
 
 fn decode(text: &str) -> Result<Document> {
-    let mut value: Value = serde_saphyr::from_str(text).map_err(unreadable)?;
-    drop_nulls(&mut value);
+    let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(unreadable)?.without(&[]);
+    let value: Value = file.decode().map_err(unreadable)?;
     let field = |name| value.get(name).and_then(Value::as_str).unwrap_or_default();
     match (field("kind"), field("apiVersion")) {
-        (KIND, API_VERSION) => serde_json::from_value(value).map_err(unreadable),
+        (KIND, API_VERSION) => file.decode().map_err(unreadable),
         ("", _) => Err(unreadable("Object 'Kind' is missing")),
         (_, "") => Err(unreadable("Object 'apiVersion' is missing")),
         (kind, version) => Err(unreadable(format!("no kind {kind:?} is registered for version {version:?}"))),
@@ -154,13 +155,6 @@ fn decode(text: &str) -> Result<Document> {
 }
 
 /// A field that is null is one that is absent.
-fn drop_nulls(value: &mut Value) {
-    if let Value::Object(fields) = value {
-        fields.retain(|_, field| !field.is_null());
-        fields.values_mut().for_each(drop_nulls);
-    }
-}
-
 /// What is wrong, in upstream's words: people search for them.
 #[derive(Default)]
 struct Complaints(Vec<String>);

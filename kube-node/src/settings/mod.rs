@@ -12,6 +12,7 @@ use std::{
     path::PathBuf,
 };
 
+use kube_api_compat::yaml;
 use serde_json::Value;
 
 use self::document::{API_VERSION, Document, KIND};
@@ -110,8 +111,8 @@ fn invalid(text: impl std::fmt::Display) -> Error {
 }
 
 fn decode(text: &str) -> Result<Document> {
-    let mut value: Value = serde_saphyr::from_str(text).map_err(invalid)?;
-    drop_nulls(&mut value);
+    let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(invalid)?;
+    let value: Value = file.decode().map_err(invalid)?;
     let field = |name| value.get(name).and_then(Value::as_str).unwrap_or_default();
     match (field("kind"), field("apiVersion")) {
         (KIND, API_VERSION) => {}
@@ -121,18 +122,7 @@ fn decode(text: &str) -> Result<Document> {
             return Err(invalid(format!("no kind {kind:?} is registered for version {version:?}")));
         }
     }
-    if let Value::Object(fields) = &mut value {
-        fields.retain(|name, _| !matches!(name.as_str(), "kind" | "apiVersion"));
-    }
-    serde_json::from_value(value).map_err(invalid)
-}
-
-/// A field that is null is one that is absent.
-fn drop_nulls(value: &mut Value) {
-    if let Value::Object(fields) = value {
-        fields.retain(|_, field| !field.is_null());
-        fields.values_mut().for_each(drop_nulls);
-    }
+    file.without(&["kind", "apiVersion"]).decode().map_err(invalid)
 }
 
 /// Refuses what the kubelet cannot keep to, and returns what has no effect.

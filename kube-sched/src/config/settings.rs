@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use jiff::SignedDuration;
+use kube_api_compat::yaml;
 use serde_json::Value;
 
 use super::document::{
@@ -243,8 +244,9 @@ fn seconds(number: i64) -> Duration {
 }
 
 fn decode(text: &str) -> Result<Document, Error> {
-    let mut value: Value = serde_saphyr::from_str(text).map_err(|error| Error::Decode(Box::new(error)))?;
-    drop_nulls(&mut value);
+    let malformed = |error| Error::Decode(Box::new(error));
+    let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(malformed)?.without(&[]);
+    let value: Value = file.decode().map_err(malformed)?;
     let field = |name| value.get(name).and_then(Value::as_str).unwrap_or_default();
     let (kind, version) = (field("kind"), field("apiVersion"));
     if (kind, version) != (KIND, API_VERSION) {
@@ -256,17 +258,5 @@ fn decode(text: &str) -> Result<Document, Error> {
         return Err(Error::Decode(text.into()));
     }
     shape::check(&value).map_err(|reason| Error::Decode(reason.into()))?;
-    serde_json::from_value(value).map_err(|error| Error::Decode(Box::new(error)))
-}
-
-/// A field that is null is one that is absent.
-fn drop_nulls(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            fields.retain(|_, field| !field.is_null());
-            fields.values_mut().for_each(drop_nulls);
-        }
-        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
-        _ => {}
-    }
+    file.decode().map_err(malformed)
 }

@@ -14,10 +14,10 @@ impl TestCluster {
     /// # Errors
     /// The first that is malformed or refused; unknown fields are refused. Nothing is applied if the text does not parse.
     pub async fn apply(&self, manifests: &str) -> Result<()> {
-        let documents = serde_saphyr::from_multiple::<Value>(manifests.trim_start_matches('\u{feff}'));
+        let documents = kube_api_compat::yaml::documents::<Value>(manifests);
         let documents =
             documents.map_err(|error| Error::Invalid(format!("error parsing manifest: {error}")))?;
-        for mut document in documents.into_iter().filter(|document| !document.is_null()) {
+        for mut document in documents {
             let items = (document["kind"] == "List").then(|| document["items"].take());
             for object in if let Some(Value::Array(items)) = items { items } else { vec![document] } {
                 self.apply_object(object).await?;

@@ -53,7 +53,7 @@ pub fn merge_kubeconfig(
 ) -> Result<String, KubeconfigError> {
     let mut config = match existing.trim() {
         "" => Config::default(),
-        text => serde_saphyr::from_str(text).map_err(|error| KubeconfigError(error.into()))?,
+        text => kube_api_compat::yaml::from_str(text).map_err(|error| KubeconfigError(error.into()))?,
     };
     let authority = STANDARD.encode(ca_pem);
     let (clusters, users) = (config.clusters.get_or_insert_default(), config.users.get_or_insert_default());

@@ -29,6 +29,7 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
     let operations: Vec<Value> = crate::decode::plain(patch)
         .and_then(|patch| match patch {
             Value::Array(operations) => Ok(operations),
+            Value::Null => Ok(Vec::new()),
             other => serde_json::from_value(other),
         })
         .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;

@@ -83,7 +83,13 @@ impl Definition {
     /// As [`Definition::check`], but takes out what does not fit instead of refusing it, and returns that.
     #[doc(hidden)]
     pub fn mend(&self, value: &mut Value) -> Vec<Fault> {
-        self.mend_with(value, false)
+        self.mend_with(value, false).0
+    }
+
+    /// As [`Definition::mend`], but returns the paths of the unknown fields.
+    #[doc(hidden)]
+    pub fn mend_and_prune(&self, value: &mut Value) -> Vec<String> {
+        self.mend_with(value, false).1
     }
 
     /// Does so for a comparison with another value: equal amounts become equal texts, which say nothing to a client.
@@ -92,12 +98,12 @@ impl Definition {
         self.mend_with(value, true);
     }
 
-    fn mend_with(&self, value: &mut Value, level: bool) -> Vec<Fault> {
+    fn mend_with(&self, value: &mut Value, level: bool) -> (Vec<Fault>, Vec<String>) {
         let mut walk = Walk::mending(level);
         let _ = walk.value(value, |walk, value| walk.definition(self, value, None));
         if value.is_null() {
             *value = Value::Object(Map::new());
         }
-        walk.faults.unwrap_or_default()
+        (walk.faults.unwrap_or_default(), walk.unknown)
     }
 }

@@ -70,17 +70,12 @@ pub(super) fn canonical_time(value: &mut Value, micro: bool) -> Checked {
     Ok(())
 }
 
-/// Bytes, of which Go overlooks line breaks and writes them without any.
+/// Bytes, of which Go reads more spellings than it writes.
 pub(super) fn canonical_bytes(text: &mut String) -> Checked {
-    if STANDARD.decode(&*text).is_ok() {
-        return Ok(());
+    if STANDARD.decode(&*text).is_err() {
+        let bytes =
+            kube_api_compat::base64::decode(text).map_err(|error| CheckError::Type(error.to_string()))?;
+        *text = STANDARD.encode(bytes);
     }
-    let joined = text.replace(['\r', '\n'], "");
-    if joined.len() < text.len() && STANDARD.decode(&joined).is_ok() {
-        *text = joined;
-        return Ok(());
-    }
-    let foreign = |byte: &u8| !byte.is_ascii_alphanumeric() && !b"+/\r\n".contains(byte);
-    let at = text.as_bytes().iter().position(foreign).unwrap_or(text.len() / 4 * 4);
-    Err(CheckError::Type(format!("illegal base64 data at input byte {at}")))
+    Ok(())
 }

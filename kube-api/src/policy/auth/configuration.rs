@@ -1,5 +1,6 @@
 //! Files of the group `apiserver.config.k8s.io`.
 
+use kube_api_compat::yaml::Document;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use serde::de::DeserializeOwned;
@@ -36,15 +37,13 @@ const VERSIONS: [&str; 3] =
 /// Reads a file of a kind; fields that the kind does not have are refused, since they would be overlooked otherwise.
 pub(super) fn read<T: DeserializeOwned>(yaml: &str, kind: &str) -> Result<T, ConfigurationError> {
     let shape = |error: &dyn std::fmt::Display| ConfigurationError::Shape(format!("{kind}: {error}"));
-    let mut value: Value = serde_saphyr::from_str(yaml).map_err(|error| shape(&error))?;
+    let document = Document::parse(yaml).and_then(Document::strict).map_err(|error| shape(&error))?;
+    let value: Value = document.decode().map_err(|error| shape(&error))?;
     let (found, version) = (text(&value, "/kind"), text(&value, "/apiVersion"));
     if found != kind || !VERSIONS.contains(&version) {
         return Err(shape(&format!("no kind {found:?} is registered for version {version:?}")));
     }
-    if let Some(fields) = value.as_object_mut() {
-        fields.retain(|name, value| !matches!(name.as_str(), "kind" | "apiVersion") && !value.is_null());
-    }
-    serde_json::from_value(value).map_err(|error| shape(&error))
+    document.without(&["kind", "apiVersion"]).decode().map_err(|error| shape(&error))
 }
 
 /// Keeps what went well; the rest is added to the errors.

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use kube_api_compat::base64;
 use kube_api_schema::field::FieldError;
 use serde_json::json;
 
@@ -129,7 +128,7 @@ fn of_key(key: &Key, path: &str, sizes: &[usize]) -> Vec<FieldError> {
         errors.push(FieldError::required(format!("{path}.name"), "name is a mandatory field for a key"));
     }
     let path = format!("{path}.secret");
-    let length = STANDARD.decode(&key.secret).map(|secret| secret.len());
+    let length = base64::decode(&key.secret).map(|secret| secret.len());
     match length {
         _ if key.secret.is_empty() => {
             errors.push(FieldError::required(path, "secret is a mandatory field for a key"));

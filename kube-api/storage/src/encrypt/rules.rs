@@ -3,8 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use kube_api_compat::base64;
 
 use super::chain::{Chain, Keys, Named, Provider, several};
 use super::config::{self, Configuration};
@@ -95,7 +94,7 @@ fn ciphers(keys: &config::Keys, make: Make) -> Result<Vec<Named>, String> {
     let cipher = |key: &config::Key| {
         let named =
             |error: String| format!("error while creating cipher for named key {}: {error}", key.name);
-        let secret = STANDARD.decode(&key.secret).map_err(|error| named(error.to_string()))?;
+        let secret = base64::decode(&key.secret).map_err(|error| named(error.to_string()))?;
         Ok((format!("{}:", key.name), make(&secret).map_err(named)?))
     };
     keys.keys.iter().map(cipher).collect()

@@ -105,10 +105,9 @@ fn document(path: &Path) -> Result<Document, String> {
         return Err(format!("larger than {LONGEST} bytes"));
     }
     if path.extension().is_some_and(|end| end == "json") {
-        return serde_json::from_str(&text).map_err(|error| error.to_string());
+        return kube_api_compat::json::from_slice(text.as_bytes()).map_err(|error| error.to_string());
     }
-    let options = serde_saphyr::options! { with_snippet: false };
     let documents: Vec<Document> =
-        serde_saphyr::from_multiple_with_options(&text, options).map_err(|error| error.to_string())?;
+        kube_api_compat::yaml::documents(&text).map_err(|error| error.to_string())?;
     documents.into_iter().next().ok_or_else(|| "it is empty".to_owned())
 }

@@ -1,6 +1,7 @@
 //! From a manifest to a pod of this node. Pure.
 
 use k8s_openapi::api::core::v1::{Pod, Toleration};
+use kube_api_compat::yaml::Document;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -9,14 +10,13 @@ use crate::{Error, Result, pod::mirror};
 
 /// The pods that a file (YAML or JSON) describes: one a document, or the items of a list.
 pub(super) fn read(text: &str, path: &str, node: &str) -> Result<Vec<Pod>, String> {
-    let options = serde_saphyr::options! { with_snippet: false };
-    let documents: Vec<Value> =
-        serde_saphyr::from_multiple_with_options(text, options).map_err(|error| error.to_string())?;
-    let pods = documents.into_iter().flat_map(items).map(|object| {
-        let pod = decode(&object)?;
-        finish(pod, mirror::FILE, path, node)
-    });
-    pods.collect()
+    let mut pods = Vec::new();
+    for document in Document::all(text).map_err(|error| error.to_string())? {
+        for pod in decode(&document)? {
+            pods.push(finish(pod, mirror::FILE, path, node)?);
+        }
+    }
+    Ok(pods)
 }
 
 /// A static pod that the program around the kubelet describes.
@@ -24,22 +24,33 @@ pub(in crate::agent) fn given(pod: Pod, node: &str) -> Result<Pod> {
     finish(pod, mirror::PROCESS, "", node).map_err(Error::Invalid)
 }
 
-fn items(object: Value) -> Vec<Value> {
-    match (object.get("kind").and_then(Value::as_str), object.get("items")) {
-        (Some("List" | "PodList"), Some(Value::Array(items))) => items.clone(),
-        _ => vec![object],
+fn decode(document: &Document) -> Result<Vec<Pod>, String> {
+    #[derive(serde::Deserialize)]
+    struct List {
+        items: Vec<Pod>,
     }
+    let object: Value = document.decode().map_err(|error| error.to_string())?;
+    let pods = match (object.get("kind").and_then(Value::as_str), object.get("items")) {
+        (Some("List" | "PodList"), Some(Value::Array(items))) => {
+            items.iter().try_for_each(is_pod)?;
+            document.decode_as_json().map(|List { items }| items)
+        }
+        _ => {
+            is_pod(&object)?;
+            document.decode_as_json().map(|pod| vec![pod])
+        }
+    };
+    pods.map_err(|error| error.to_string())
 }
 
-fn decode(object: &Value) -> Result<Pod, String> {
+fn is_pod(object: &Value) -> Result<(), String> {
     for (field, wanted) in [("apiVersion", "v1"), ("kind", "Pod")] {
         let found = object.get(field).and_then(Value::as_str).unwrap_or_default();
         if !found.is_empty() && found != wanted {
             return Err(format!("{field}: {found:?} is invalid for a static pod, expected {wanted:?}"));
         }
     }
-    // By way of JSON's text, since the program has a reader of pods for it already and another would be as large.
-    serde_json::from_str(&object.to_string()).map_err(|error| error.to_string())
+    Ok(())
 }
 
 /// The pod with what upstream's kubelet adds: the node in its name, an uid that changes with its content, and that it is never evicted by a

@@ -109,8 +109,7 @@ fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
 }
 
 fn parse(text: &str) -> Result<Vec<Provider>, String> {
-    let document: Document = serde_saphyr::from_str(text.trim_start_matches('\u{feff}'))
-        .map_err(|error| error.without_snippet().to_string())?;
+    let document: Document = kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
     if document.kind != "CredentialProviderConfig"
         || !is_version(&document.api_version, "kubelet.config.k8s.io/")
     {

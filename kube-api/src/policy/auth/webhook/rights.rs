@@ -117,8 +117,8 @@ impl WebhookAuthorizer {
         }
         let review = review(&spec, self.settings.version);
         let status = ask(&self.client, &review, self.settings.timeout).await?;
-        let status: Status =
-            serde_json::from_value(status).map_err(|_| "the response is not a review".to_owned())?;
+        let status: Status = kube_api_compat::json::from_value(status)
+            .map_err(|_| "the response is not a review".to_owned())?;
         let verdict = Verdict::from(status);
         if text.len() < MAX_QUESTION {
             let WebhookSettings { authorized_time, unauthorized_time, .. } = self.settings;

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use kube_api_pki::token::TokenError;
 use kube_api_storage::user::User;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::ReviewVersion;
 use super::answers::Answers;
@@ -91,7 +91,7 @@ impl TokenAuthenticator for TokenWebhook {
         }
         let status = ask(&self.client, &review, TIMEOUT).await.map_err(TokenError::Unavailable)?;
         let size = status.to_string().len();
-        let status: Option<Status> = serde_json::from_value(nonnull(status)).map_err(|_| unread())?;
+        let status: Option<Status> = kube_api_compat::json::from_value(status).map_err(|_| unread())?;
         let owner = status.unwrap_or_default().owner()?;
         self.answers.put(question.as_bytes(), owner.clone(), size, self.time);
         Ok(owner)
@@ -102,21 +102,13 @@ fn unread() -> TokenError {
     TokenError::Unavailable("the response is not a review".to_owned())
 }
 
-/// An object without the fields that are null, which count as absent.
-fn nonnull(mut value: Value) -> Value {
-    if let Some(fields) = value.as_object_mut() {
-        fields.retain(|_, value| !value.is_null());
-    }
-    value
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn an_answer_names_the_owner() {
-        let read = |status: Value| serde_json::from_value::<Status>(status).unwrap().owner();
+        let read = |status: serde_json::Value| serde_json::from_value::<Status>(status).unwrap().owner();
         let user = json!({"username": "ann", "uid": "1", "groups": ["g"], "extra": {"k": ["v"]}});
         let owner = read(json!({"authenticated": true, "user": user, "audiences": ["a"]})).unwrap().unwrap();
         assert_eq!((owner.user.name.as_str(), owner.audiences), ("ann", Some(vec!["a".to_owned()])));

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use kube_api_compat::regexp::Regex;
+use kube_api_compat::yaml;
 use kube_node_seam::RegistryAuth;
-use regex::Regex;
 use serde::Deserialize;
 
 use super::endpoint::Endpoint;
@@ -81,8 +82,8 @@ pub(super) struct Registries {
 impl Registries {
     /// The error quotes no lines, since it ends up in pods' events and the file has passwords.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let document: Option<Document> = serde_saphyr::from_str(text.trim_start_matches('\u{feff}'))
-            .map_err(|error| without_values(&error.without_snippet().to_string()))?;
+        let document: Option<Document> =
+            yaml::from_str(text).map_err(|error| without_values(&error.to_string()))?;
         let (Document { mirrors, configs }, mut registries) = (document.unwrap_or_default(), Self::default());
         for (name, entry) in mirrors.into_iter().flatten() {
             let mirror =
@@ -103,7 +104,7 @@ impl Registries {
         let own = Endpoint::of_registry(reference);
         let Some(mirror) = find(&self.mirrors, reference.registry()) else { return vec![own] };
         let rewrite = mirror.rewrites.iter().find(|(pattern, _)| pattern.is_match(reference.repository()));
-        let repository = rewrite.map_or(reference.repository().into(), |(pattern, to)| {
+        let repository = rewrite.map_or(reference.repository().to_owned(), |(pattern, to)| {
             pattern.replace_all(reference.repository(), to)
         });
         let mut endpoints: Vec<_> = mirror

@@ -82,7 +82,8 @@ impl Settings {
     fn read(cluster: &DynamicObject, kubelet: &DynamicObject) -> Result<Self, Failure> {
         let content = |map: &DynamicObject, (name, key): (&str, &str)| {
             let text = map.data["data"][key].as_str().unwrap_or_default();
-            serde_saphyr::from_str::<Value>(text).map_err(|error| format!("kube-system/{name}: {error}"))
+            kube_api_compat::yaml::from_str::<Value>(text)
+                .map_err(|error| format!("kube-system/{name}: {error}"))
         };
         let (said, agent) = (content(cluster, CLUSTER)?, content(kubelet, KUBELET)?);
         // A cluster with two families names two.

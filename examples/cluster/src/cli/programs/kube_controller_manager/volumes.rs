@@ -37,10 +37,8 @@ impl Volumes {
 }
 
 fn template(path: &Path) -> Result<Pod, Failure> {
-    // By way of JSON, since a reader of pods from YAML is two megabytes of code.
     let read = || -> Result<Pod, Failure> {
-        let pod: serde_json::Value = serde_saphyr::from_reader(std::fs::File::open(path)?)?;
-        Ok(serde_json::from_str(&pod.to_string())?)
+        Ok(kube_api_compat::yaml::Document::from_slice(&std::fs::read(path)?)?.decode_as_json()?)
     };
     read().map_err(|error| format!("{}: {error}", path.display()).into())
 }

@@ -92,7 +92,8 @@ impl Flags {
             None => json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}),
         };
         self.fields.write(&mut document);
-        let mut settings = Settings::from_yaml(&document.to_string())?;
+        let mut settings =
+            Settings::from_yaml(&document.to_string()).map_err(|error| self.located(&error.to_string()))?;
         let agent = &mut settings.agent;
         agent.node_name = self.hostname_override.clone().unwrap_or_else(machine::host_name);
         agent.node_ips.clone_from(&self.node_ip);
@@ -111,6 +112,14 @@ impl Flags {
         Ok(settings)
     }
 
+    /// File and flags are read together as one line. An error that the file alone has too gets its line there.
+    fn located(&self, error: &str) -> String {
+        let Some((before, cause)) = error.split_once("line 1: ") else { return error.to_owned() };
+        let text = self.config.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
+        let own = text.and_then(|text| Settings::from_yaml(&text).err()).map(|error| error.to_string());
+        own.filter(|own| own.ends_with(cause)).unwrap_or_else(|| format!("{before}{cause}"))
+    }
+
     /// What a cloud's controller takes away when it has seen to the node.
     fn taint(&self) -> Option<Taint> {
         let is_external = self.cloud_provider.as_deref() == Some("external");
@@ -126,7 +135,7 @@ impl Flags {
 fn document(path: &Path) -> Result<Value, Failure> {
     let text = std::fs::read_to_string(path).map_err(|error| format!("open {}: {error}", path.display()))?;
     let document: Value =
-        serde_saphyr::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        kube_api_compat::yaml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
     if !document.is_object() {
         return Err(format!("{}: not a KubeletConfiguration", path.display()).into());
     }

@@ -22,7 +22,7 @@ pub(super) fn values(path: &str, notes: &mut Vec<String>) -> Result<Found, Strin
 
 pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> Result<Found, String> {
     let whole: Option<serde_json::Map<String, Value>> =
-        serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+        kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
     let mut found = Found::new();
     for (key, value) in whole.unwrap_or_default() {
         match SECTIONS.iter().find(|(section, _)| *section == key) {
