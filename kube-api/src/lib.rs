@@ -61,7 +61,8 @@
 //! - A watch can start from the events of the last five to ten minutes, within [`Config::watch_ring_bytes`]. Watches
 //!   survive a lost connection to the store, unless it has compacted their revision meanwhile or is restored from a
 //!   backup.
-//! - Servers have no identity Lease, and tables are `meta.k8s.io/v1` only; a `Scale` has no table.
+//! - Servers have no identity Lease. A `Scale` has no table, and `meta.k8s.io/v1beta1` is offered as JSON and YAML only.
+//! - A URL has at most 65,534 bytes, and a body nests at most 128 levels deep.
 //! - Protobuf bodies must name their kind.
 //!
 //! # Differences from upstream
@@ -77,7 +78,7 @@
 //!   errors omit Go's types. A patch with another object's UID is a conflict.
 //! - `HEAD` works wherever `GET` does. A body may omit the name and the kind that its URL gives.
 //! - List items include their kind, since they are the stored bytes. Responses to reviews have no `managedFields`.
-//! - Admission sees a new object with its generated name and its UID, and cannot change them.
+//! - Admission sees a new object with its UID, and cannot change it. Plugins in the process also see a generated name.
 //! - A pod whose deletion nothing delays is deleted in one write: watchers see no earlier version of it with a
 //!   `deletionTimestamp`.
 //! - Field errors show structures as JSON, without a diff. Warnings do not depend on the old object.
@@ -85,8 +86,7 @@
 //!   type-checked.
 //! - So that no kubelet gets stuck, a status may have several addresses of one IP family, a duplicate address, and a
 //!   container that runs again.
-//! - The generation counts changes outside metadata and status, for Deployments and EndpointSlices too. The server does
-//!   not set a volume's `lastPhaseTransitionTime`.
+//! - The server does not set a volume's `lastPhaseTransitionTime`.
 //! - Restart rules on a sidecar are rejected, as in the release; early builds of 1.35 dropped them.
 //! - Unknown fields are reported in alphabetical order, not in the order of the body.
 //!

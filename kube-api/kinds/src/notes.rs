@@ -30,6 +30,7 @@ pub struct Notes {
     bytes: usize,
     round: Round,
     is_decided: bool,
+    is_addressed: bool,
     /// What the options of the request say.
     options: Map<String, Value>,
 }
@@ -115,6 +116,15 @@ pub fn decide() {
 
 pub fn is_decided() -> bool {
     with(|notes| notes.is_decided)
+}
+
+/// Notes whether the URL names the object that is being created, as that of a PUT or an apply does.
+pub fn set_addressed(is_addressed: bool) {
+    with(|notes| notes.is_addressed = is_addressed);
+}
+
+pub fn is_addressed() -> bool {
+    with(|notes| notes.is_addressed)
 }
 
 /// Looks at the rounds of the present write.

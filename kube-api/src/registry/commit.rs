@@ -37,6 +37,8 @@ impl Registry {
         let [old, new] = self.needed(subject, [old, Some(new).filter(|_| matters)]);
         if is_dry || (stored.is_some_and(|stored| stored.bytes == bytes) && !self.is_stale(subject).await?) {
             let revision = Box::pin(self.rehearse(subject, stored, [old, new])).await?;
+            let shown =
+                if stored.is_none() { self.reread(kind, bytes, 0).await.unwrap_or(shown) } else { shown };
             return Ok(revision.map(|revision| Written::new(shown, revision)));
         }
         if let Some(stored) = gone {
@@ -50,6 +52,10 @@ impl Registry {
         let Some((bytes, revision)) = self.put(subject, stored, bytes, [old, new]).await? else {
             return Ok(None);
         };
+        // An update began with what a reader sees, while a new object has not met the defaults of its status yet.
+        if kind.is_stored() && stored.is_some() {
+            return Ok(Some(Written::new(bytes, revision)));
+        }
         Ok(Some(Written::new(self.reread(kind, bytes, revision).await.unwrap_or(shown), revision)))
     }
 

@@ -15,7 +15,7 @@ use super::commit::Decided;
 use super::graceful::{Fate, decide, orphans_unasked};
 use super::update::ATTEMPTS;
 use super::{Registry, Subject, Written};
-use crate::policy::admission::Operation;
+use crate::policy::admission::{Operation, Shown};
 
 /// How many objects of a collection are deleted at the same time, so that they share the store's syncs.
 const AT_ONCE: usize = 32;
@@ -53,7 +53,8 @@ impl Registry {
         preconditions(subject, &current, options)?;
         let review = subject.review(Operation::Delete, options.dry_run);
         if !options.goes_unasked {
-            self.admission.check(&*self.reader, &review, None, Some(&current)).await?;
+            let shown = Shown { old_managers: &owners, ..Shown::default() };
+            self.admission.check(&*self.reader, &review, None, Some(&current), &shown).await?;
         }
         if orphans_unasked(kind, &current, options) {
             let plural = &kind.plural;

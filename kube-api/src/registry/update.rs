@@ -12,7 +12,7 @@ use super::commit::Decided;
 use super::inherit::inherit;
 use super::shape::{Shaped, address};
 use super::{Form, Proposal, Registry, Subject, Written};
-use crate::policy::admission::Operation;
+use crate::policy::admission::{Operation, Shown};
 
 /// How often a change is tried again when somebody else was faster. Each round that is lost is one that somebody has won, so this is about how
 /// many may write one object at the same time; the request's time limit usually comes first.
@@ -114,24 +114,32 @@ impl Registry {
         budget::growing(|| kind.default(&mut object))?;
         inherit(subject, &mut object, &current)?;
         clear_meta(&mut object, "managedFields");
-        let owners = match decided {
-            Some(decided) => settled(decided, owners, (&current, &object)),
-            None => self.next_owners(subject, part, options, (owners, given), (&current, &object)).await,
+        let managers = match decided {
+            Some(decided) => settled(decided, owners.clone(), (&current, &object)),
+            None => {
+                self.next_owners(subject, part, options, (owners.clone(), given), (&current, &object)).await
+            }
         };
+        let mut shown = Shown { managers, old_managers: &owners, is_name_generated: false };
         let review = subject.review(Operation::Update, options.dry_run);
-        self.admission.admit(&*self.reader, &review, &mut object, Some(&current)).await?;
+        self.admission.admit(&*self.reader, &review, &mut object, Some(&current), &mut shown).await?;
         self.dropped.apply(&kind.schema, &mut object, Some(&current));
         part.prepare(kind, &mut object, &current);
         Form::of(kind).validate(&subject.name, || part.validate(kind, &object, &current))?;
-        self.admission.check(&*self.reader, &review, Some(&object), Some(&current)).await?;
+        self.admission.check(&*self.reader, &review, Some(&object), Some(&current), &shown).await?;
         warnings.extend(self.admission.advice(&*self.reader, &review, &object, Some(&current)).await?);
         if part == Part::Whole {
             warnings.extend(kind.warnings(&object));
         }
         let is_dry = options.dry_run;
         let claim = self.allocate(subject, &mut object, Some(&current), is_dry).await?;
-        let decided =
-            Decided { stored: Some(stored), old: Some(current), new: object, owners: &owners, is_dry };
+        let decided = Decided {
+            stored: Some(stored),
+            old: Some(current),
+            new: object,
+            owners: &shown.managers,
+            is_dry,
+        };
         let written = claim.unless(self.commit(subject, decided).await).await?;
         Ok(written.map(|written| written.warned(warnings)))
     }

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kube_api_kinds::apply::{Changes, Compared, Scope};
+use kube_api_kinds::apply::{Changes, Compared, Live, Scope};
 use kube_api_kinds::convert;
 use kube_api_kinds::kinds::{Kind, Part};
 use kube_api_schema::error::Result;
 use kube_api_schema::object;
 use kube_api_storage::cache::Entry;
+use kube_api_storage::stored::Stored;
 use kube_store::{KeyValue, Revision};
 use serde_json::Value;
 
@@ -28,11 +29,16 @@ impl Registry {
     /// A written object as the next reader sees it, if somebody can tell: the version that it is stored in may have defaults of its own, or
     /// lose something.
     pub(super) async fn reread(&self, kind: &Kind, value: Bytes, revision: Revision) -> Option<Bytes> {
-        if kind.is_stored() {
-            return Some(value);
+        if kind.strategy.reading() == 0 {
+            return kind.is_stored().then_some(value);
         }
-        let stored = KeyValue { value, mod_revision: revision, ..KeyValue::default() };
-        Box::pin(self.converted(kind, stored.into())).await.ok()?.converted
+        let stored = Stored::from(KeyValue { value, mod_revision: revision, ..KeyValue::default() });
+        if kind.strategy.converter().is_some() {
+            return Box::pin(self.converted(kind, stored)).await.ok()?.converted;
+        }
+        let Live { object: mut read, owners, .. } = stored.live(kind).ok()?;
+        object::clear_meta(&mut read, "resourceVersion");
+        object::encode_owned(&read, &owners).ok()
     }
 
     /// What was read from the store as entries of a list. There is none for what cannot be read at all: it keeps nobody from the

@@ -21,6 +21,8 @@ use crate::registry::Page;
 pub(crate) struct Presenter {
     form: Form,
     format: Format,
+    /// Whether tables and metadata are `v1beta1`.
+    beta: bool,
     clock: Clock,
     include: IncludeObject,
     /// Whether a table with columns was already sent on this watch.
@@ -29,7 +31,7 @@ pub(crate) struct Presenter {
 
 impl Presenter {
     pub(crate) fn new(accept: &Accept, include: IncludeObject, clock: Clock) -> Self {
-        Self { form: accept.form, format: accept.format, clock, include, described: false }
+        Self { form: accept.form, format: accept.format, beta: accept.beta, clock, include, described: false }
     }
 
     /// What pages and watches are written in. Single objects are JSON until the whole answer is rewritten.
@@ -44,27 +46,29 @@ impl Presenter {
 
     /// One object.
     pub(crate) fn single(&mut self, kind: &Kind, object: Value) -> Value {
-        match self.form {
+        let shaped = match self.form {
             Form::Object => object,
             Form::Metadata => partial_object(&object),
             Form::Table => {
                 let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
                 self.table(kind, &[object], metadata)
             }
-        }
+        };
+        self.versioned(shaped)
     }
 
     /// A few objects that nobody stores.
     pub(crate) fn several(&mut self, kind: &Kind, objects: &[Value]) -> Value {
         let metadata = json!({});
-        match self.form {
+        let shaped = match self.form {
             Form::Object => {
                 let (name, version) = (format!("{}List", kind.kind), kind.api_version());
                 json!({"kind": name, "apiVersion": version, "metadata": metadata, "items": objects})
             }
             Form::Metadata => partial_list(objects, metadata),
             Form::Table => self.table(kind, objects, metadata),
-        }
+        };
+        self.versioned(shaped)
     }
 
     /// A page, put together while it is read.
@@ -74,11 +78,17 @@ impl Presenter {
         }
         let (form, include, now) = (self.form, self.include, self.clock.now());
         let heading = self.heading(kind, page);
-        let kind = Arc::clone(kind);
-        let shape = move |object: Value| match form {
-            Form::Object => object,
-            Form::Metadata => partial_object(&object),
-            Form::Table => row(&kind, &object, include, now),
+        let (kind, beta) = (Arc::clone(kind), self.beta);
+        let shape = move |object: Value| {
+            let mut shaped = match form {
+                Form::Object => object,
+                Form::Metadata => partial_object(&object),
+                Form::Table => row(&kind, &object, include, now),
+            };
+            if beta {
+                as_beta(&mut shaped);
+            }
+            shaped
         };
         encode::list(self.format, heading, page.entries.clone(), shape).await
     }
@@ -99,7 +109,7 @@ impl Presenter {
                 (fields, "rows")
             }
         };
-        Heading { form: self.form, fields, items }
+        Heading { form: self.form, fields: self.versioned(fields), items }
     }
 
     /// A change as an event of a watch. Those that are `live` reach everybody who watches at the same time.
@@ -108,7 +118,7 @@ impl Presenter {
         if self.is_plain() && self.format == Format::Json {
             return Some(told.line());
         }
-        let form = (self.form, self.format);
+        let (form, live) = ((self.form, self.format), live.filter(|_| !self.beta));
         let mut encode = || {
             let value: Value = serde_json::from_slice(&entry.bytes()).ok()?;
             form.1.event(change.name(), &self.single(kind, value))
@@ -130,19 +140,45 @@ impl Presenter {
             Form::Object => (kind.kind.to_string(), kind.api_version()),
             Form::Metadata => ("PartialObjectMetadata".to_owned(), "meta.k8s.io/v1".to_owned()),
             Form::Table => {
-                return json!({
+                return self.versioned(json!({
                     "kind": "Table", "apiVersion": "meta.k8s.io/v1", "columnDefinitions": null, "rows": [{
                         "cells": [],
                         "object": {"kind": kind.kind, "apiVersion": kind.api_version(), "metadata": metadata},
                     }], "metadata": {"resourceVersion": revision.to_string()},
-                });
+                }));
             }
         };
-        json!({"kind": name, "apiVersion": version, "metadata": metadata})
+        self.versioned(json!({"kind": name, "apiVersion": version, "metadata": metadata}))
+    }
+
+    fn versioned(&self, mut shaped: Value) -> Value {
+        if self.beta {
+            as_beta(&mut shaped);
+        }
+        shaped
     }
 
     fn table(&mut self, kind: &Kind, objects: &[Value], metadata: Value) -> Value {
         let headings = !std::mem::replace(&mut self.described, true);
         table(kind, objects, metadata, self.include, self.clock.now(), headings)
+    }
+}
+
+/// Tables, their rows and metadata differ between the versions in nothing but `apiVersion`.
+fn as_beta(shaped: &mut Value) {
+    match shaped {
+        Value::Array(items) => items.iter_mut().for_each(as_beta),
+        Value::Object(fields)
+            if fields.get("apiVersion").is_none_or(|version| version == "meta.k8s.io/v1") =>
+        {
+            for (key, value) in fields {
+                match key.as_str() {
+                    "apiVersion" => *value = "meta.k8s.io/v1beta1".into(),
+                    "rows" | "items" | "object" => as_beta(value),
+                    _ => {}
+                }
+            }
+        }
+        _ => {}
     }
 }

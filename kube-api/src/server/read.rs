@@ -54,6 +54,12 @@ impl Inner {
     pub(super) async fn watch(&self, call: &Call, subject: &Subject) -> Result<Response<Body>> {
         let options = ListOptions::parse(&call.query(), true)?;
         let content_type = match (call.accept.format, call.accept.form) {
+            (Format::Json, Form::Table) if call.accept.beta => {
+                "application/json;as=Table;v=v1beta1;g=meta.k8s.io"
+            }
+            (Format::Json, Form::Metadata) if call.accept.beta => {
+                "application/json;as=PartialObjectMetadata;v=v1beta1;g=meta.k8s.io"
+            }
             (Format::Json, Form::Table) => "application/json;as=Table;v=v1;g=meta.k8s.io",
             (Format::Json, Form::Metadata) => "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io",
             (format, _) => format.stream_type().ok_or_else(|| Error::NotAcceptable(STREAMS.to_owned()))?,

@@ -94,7 +94,8 @@ async fn answer(
     sent.lock().unwrap().push(review.clone());
     let Some(mut response) = script(&path, &review["request"]) else { std::future::pending().await };
     if let Some(location) = response.get("location").and_then(Value::as_str) {
-        let moved = Response::builder().status(302).header("location", location);
+        let status = if response["keepsMethod"] == true { 307 } else { 302 };
+        let moved = Response::builder().status(status).header("location", location);
         return Ok(moved.body(Full::default()).unwrap());
     }
     response["uid"] = review["request"]["uid"].clone();

@@ -19,7 +19,7 @@ fn map(name: &str, data: Value) -> Value {
 }
 
 /// Registers webhooks, and waits until the server knows them: then the first is asked about a write that does not happen.
-async fn register(admin: &Admin, kind: &str, webhooks: Vec<Value>) {
+pub(crate) async fn register(admin: &Admin, kind: &str, webhooks: Vec<Value>) {
     let name = format!("{}-{}", kind.to_lowercase(), webhooks.len());
     let plural = format!("{GROUP}/{}webhookconfigurations", kind.to_lowercase());
     let mut all = webhooks;
@@ -269,7 +269,7 @@ async fn custom_resources_have_rules_and_webhooks() {
 }
 
 #[tokio::test]
-async fn no_webhook_makes_another_object_of_one() {
+async fn a_webhook_may_rename_a_new_object_but_not_take_its_uid() {
     let hooks = Hooks::start(|_, _| {
         Some(patched(&json!([
             {"op": "replace", "path": "/metadata/name", "value": "other"},
@@ -281,6 +281,6 @@ async fn no_webhook_makes_another_object_of_one() {
     let admin = admin().await;
     register(&admin, "Mutating", vec![hooks.webhook("all", json!({}))]).await;
     let made = admin.post(MAPS, map("a", json!({}))).await.ok();
-    assert_eq!((&made["metadata"]["name"], &made["metadata"]["labels"]["a"]), (&json!("a"), &json!("b")));
+    assert_eq!((&made["metadata"]["name"], &made["metadata"]["labels"]["a"]), (&json!("other"), &json!("b")));
     assert!(made["metadata"]["uid"].is_string(), "{made}");
 }

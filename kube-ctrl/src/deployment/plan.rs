@@ -209,12 +209,12 @@ fn pause_status(deployment: &Deployment, spec: &DeploymentSpec, now: Timestamp) 
     Some(status)
 }
 
-/// Copies the newest set's revision to the deployment.
+/// Copies the newest set's revision to the deployment: through the status, where an annotation does not raise the generation.
 fn note_revision(deployment: &Deployment, revision: &str) -> Option<Action> {
     let known =
         deployment.metadata.annotations.as_ref().and_then(|annotations| annotations.get(history::REVISION));
     let body = json!({"metadata": {"annotations": {history::REVISION: revision}}});
-    let patch = Patch { target: Target::of(deployment), subresource: None, body };
+    let patch = Patch { target: Target::of(deployment), subresource: Some("status"), body };
     (known.map(String::as_str) != Some(revision)).then_some(patch.amend())
 }
 

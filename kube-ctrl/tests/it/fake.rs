@@ -295,7 +295,11 @@ impl State {
             return Err((409, "Conflict", "the object has been modified".into()));
         }
         match path.subresource.as_str() {
-            "status" => object = with(&old, "status", &object["status"]),
+            "status" => {
+                // As in a real server, annotations may change with the status.
+                let metadata = with(&old["metadata"], "annotations", &object["metadata"]["annotations"]);
+                object = with(&with(&old, "metadata", &metadata), "status", &object["status"]);
+            }
             "finalize" => object = with(&old, "spec", &object["spec"]),
             _ => object = with(&object, "status", &old["status"]),
         }

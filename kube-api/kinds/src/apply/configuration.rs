@@ -3,6 +3,7 @@
 use kube_api_schema::error::FieldConflict;
 use serde_json::Value;
 
+use super::element;
 use super::fields::Fields;
 use super::merge::{merge, remove};
 use super::owned::{owned, with_objects};
@@ -87,7 +88,9 @@ fn known(object: &Value, text: &str, scope: &Scope, writer: &Writer<'_>) -> Owne
 /// Takes out what the manager applied last and applies no more, unless somebody else has it, too.
 fn prune(merged: Value, last: &Fields, owners: &Owners, shape: Shape<'_>) -> Value {
     let last = with_objects(last, shape);
-    let managed = with_objects(&owners.all(), shape);
+    let mut managed = with_objects(&owners.all(), shape);
+    // Nobody is recorded as owning the name, but it keeps the metadata from going with the last label.
+    managed.unite(Fields::of([(element::field("metadata"), Fields::member())].into_iter().collect()));
     let minus = |mut fields: Fields, others: &Fields| {
         fields.subtract(others);
         fields

@@ -44,7 +44,7 @@ impl Live {
 }
 
 /// An object with its `managedFields`.
-fn with_owners(mut object: Value, owners: &str) -> Value {
+pub fn with_owners(mut object: Value, owners: &str) -> Value {
     if !owners.is_empty()
         && let Ok(owners) = serde_json::from_str::<Value>(owners)
     {

@@ -41,7 +41,7 @@ mod tests;
 pub use compare::Changes;
 pub use compared::Compared;
 pub use configuration::{Refusal, apply};
-pub use live::{Live, settled, take_given};
+pub use live::{Live, settled, take_given, with_owners};
 pub use overlay::overlay;
 pub use owners::{Operation, Owners, Writer};
 pub use scope::Scope;

@@ -1,11 +1,13 @@
 //! Objects within objects (`x-kubernetes-embedded-resource`): what every object has is as it is everywhere.
 
+use kube_api_schema::budget::errors::shortened;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::schema;
 use serde_json::Value;
 
 use super::names::mixed_case;
 use super::node::Node;
+use super::shape::MAX_UNKNOWN;
 use crate::kinds::metadata;
 
 /// Calls `look` with every embedded object and its path.
@@ -46,17 +48,19 @@ pub(super) fn has_any(schema: &Node) -> bool {
     additional || schema.items.as_deref().is_some_and(is_one) || schema.properties.values().any(is_one)
 }
 
-/// Brings the metadata of embedded objects into their shape; what does not fit goes.
-pub(super) fn mend(schema: &Node, object: &mut Value) {
-    if !schema.has_embedded {
-        return;
-    }
-    let definition = schema::builtin("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
-    each(schema, object, "", &mut |embedded, _| {
-        if let (Some(definition), Some(metadata)) = (&definition, embedded.get_mut("metadata")) {
-            definition.mend(metadata);
-        }
+/// Brings the metadata of embedded objects into their shape; what does not fit goes. Returns where the unknown fields were.
+pub(super) fn mend(schema: &Node, object: &mut Value) -> Vec<String> {
+    let definition =
+        schema.has_embedded.then(|| schema::builtin("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
+    let Some(definition) = definition.flatten() else { return Vec::new() };
+    let mut unknown = Vec::new();
+    each(schema, object, "", &mut |embedded, path| {
+        let Some(metadata) = embedded.get_mut("metadata") else { return };
+        let found =
+            definition.mend_and_prune(metadata).into_iter().take(MAX_UNKNOWN.saturating_sub(unknown.len()));
+        unknown.extend(found.map(|field| format!("{}.metadata.{field}", shortened(path))));
     });
+    unknown
 }
 
 /// What is wrong with embedded objects, their own schemas aside.

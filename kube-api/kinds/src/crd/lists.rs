@@ -1,5 +1,7 @@
 //! Lists whose elements are told apart: none is there twice.
 
+use std::collections::HashMap;
+
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value};
 
@@ -49,7 +51,7 @@ fn elements(list: &List, items: &[Value], path: &str, errors: &mut Vec<FieldErro
         }
     };
     // As texts, of which a long list has as many as it has elements, while pairs would be the square of that.
-    let mut seen = std::collections::HashMap::new();
+    let mut seen = HashMap::new();
     for (at, name) in names.into_iter().enumerate() {
         let times: &mut usize = seen.entry(name.to_string()).or_default();
         *times += 1;
@@ -57,6 +59,19 @@ fn elements(list: &List, items: &[Value], path: &str, errors: &mut Vec<FieldErro
             errors.push(FieldError::duplicate(format!("{path}[{at}]"), name));
         }
     }
+}
+
+/// Finds the item of an old list that an item replaces.
+pub(super) fn counterparts<'o>(
+    list: &'o List,
+    old: Option<&'o Value>,
+) -> impl Fn(&Value) -> Option<&'o Value> {
+    let (keys, items): (&[String], &[Value]) = match (list, old) {
+        (List::Map(keys), Some(Value::Array(items))) => (keys, items),
+        _ => (&[], &[]),
+    };
+    let known: HashMap<_, _> = items.iter().map(|item| (name(keys, item).to_string(), item)).collect();
+    move |item| if known.is_empty() { None } else { known.get(&name(keys, item).to_string()).copied() }
 }
 
 /// The fields of an element that tell it from the others.

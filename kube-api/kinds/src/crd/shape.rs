@@ -14,7 +14,7 @@ use super::node::Node;
 pub const META: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
 /// More unknown fields than this are not named.
-const MAX_UNKNOWN: usize = 100;
+pub(super) const MAX_UNKNOWN: usize = 100;
 
 /// Takes out what the schema does not know, and `null` where it means nothing. Returns where the unknown fields were.
 pub fn prune(schema: &Node, object: &mut Value) -> Vec<String> {
@@ -25,7 +25,7 @@ pub fn prune(schema: &Node, object: &mut Value) -> Vec<String> {
         _ => {}
     }
     nulls(Some(schema), object);
-    embedded::mend(schema, object);
+    pruning.unknown.extend(embedded::mend(schema, object));
     pruning.unknown
 }
 

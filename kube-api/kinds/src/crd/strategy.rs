@@ -81,6 +81,18 @@ impl Strategy for Custom {
         errors
     }
 
+    fn validate_ratcheting(&self, new: &Value, old: &Value) -> Option<Vec<FieldError>> {
+        let mut errors = values::validate_change(&self.schema, new, Some(old), "");
+        errors.extend(fresh(new, old, |object| self.scale_errors(object)));
+        errors.extend(fresh(new, old, |object| embedded::validate(&self.schema, object)));
+        let repeated = lists::validate(&self.schema, new);
+        if !repeated.is_empty() && lists::validate(&self.schema, old).is_empty() {
+            errors.extend(repeated);
+        }
+        errors.truncate(MAX_ERRORS);
+        Some(errors)
+    }
+
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = Vec::new();
         self.break_rules(&mut errors, new, Some(old));
@@ -88,17 +100,10 @@ impl Strategy for Custom {
     }
 
     fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let complaints = |object: &Value| {
-            let status = object.get("status").zip(self.schema.properties.get("status"));
-            let errors = status.map(|(status, schema)| values::validate(schema, status, "status"));
-            [errors.unwrap_or_default(), self.scale_errors(object)].concat()
-        };
-        let mut errors = complaints(new);
-        if !errors.is_empty() {
-            // What was wrong before may stay.
-            let known = complaints(old);
-            errors.retain(|error| !known.contains(error));
-        }
+        let status = new.get("status").zip(self.schema.properties.get("status"));
+        let check = |(status, schema)| values::validate_change(schema, status, old.get("status"), "status");
+        let mut errors = status.map(check).unwrap_or_default();
+        errors.extend(fresh(new, old, |object| self.scale_errors(object)));
         self.break_rules(&mut errors, new, Some(old));
         errors
     }
@@ -200,4 +205,14 @@ impl Custom {
         };
         if self.scale == ScalePaths::default() { Vec::new() } else { numbers.filter_map(complaint).collect() }
     }
+}
+
+/// The errors of `new` that `old` does not have.
+fn fresh(new: &Value, old: &Value, validate: impl Fn(&Value) -> Vec<FieldError>) -> Vec<FieldError> {
+    let mut errors = validate(new);
+    if !errors.is_empty() {
+        let known = validate(old);
+        errors.retain(|error| !known.contains(error));
+    }
+    errors
 }

@@ -203,7 +203,13 @@ impl Kind {
     /// Counts up when the specification changes.
     pub(super) fn count_generation(&self, new: &mut Value, old: &Value) {
         let before = metadata::generation(old);
-        let bump = self.generation && !self.same_specification(new, old);
+        let entries = |object, key: &str| {
+            Value::as_object(&Value::get(object, "metadata")?[key]).filter(|map| !map.is_empty())
+        };
+        let differs = |key| entries(new, key) != entries(old, key);
+        let bump = self.generation
+            && (self.strategy.lifecycle().generation_counts.is_some_and(differs)
+                || !self.same_specification(new, old));
         metadata::set_generation(new, if bump { Some(before.unwrap_or(0) + 1) } else { before });
     }
 

@@ -31,6 +31,9 @@ pub struct Lifecycle {
     /// Whether objects get addresses and ports of nodes, as Services do.
     #[doc(hidden)]
     pub has_addresses: bool,
+    /// The map in the metadata whose changes raise the generation, if one does.
+    #[doc(hidden)]
+    pub generation_counts: Option<&'static str>,
 }
 
 impl Lifecycle {
@@ -47,6 +50,7 @@ impl Lifecycle {
         cleanup: None,
         orphans: false,
         has_addresses: false,
+        generation_counts: None,
     };
 }
 

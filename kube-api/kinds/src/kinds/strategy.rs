@@ -38,6 +38,13 @@ pub trait Strategy: Send + Sync + Debug {
         Vec::new()
     }
 
+    /// [`Strategy::validate`] for an update, less what may stay wrong because it does not change. `None`: the errors that `old` has
+    /// as well may stay.
+    #[doc(hidden)]
+    fn validate_ratcheting(&self, _new: &Value, _old: &Value) -> Option<Vec<FieldError>> {
+        None
+    }
+
     /// What is wrong with the new status.
     fn validate_status_update(&self, _new: &Value, _old: &Value) -> Vec<FieldError> {
         Vec::new()

@@ -88,9 +88,14 @@ pub(super) fn paths(flavor: Flavor, kind: &Kind) -> Vec<(String, Value)> {
     paths
 }
 
+/// Go's types drop an empty list when they are encoded, so a document that has one does not survive a round trip.
+fn listed(parameters: Vec<Value>) -> Option<(String, Value)> {
+    (!parameters.is_empty()).then(|| ("parameters".to_owned(), parameters.into()))
+}
+
 fn path(flavor: Flavor, kind: &Kind, path: &str, operations: Vec<Operation>) -> (String, Value) {
     let mut value = Map::new();
-    value.insert("parameters".to_owned(), parameters::of_path(flavor, &kind.kind, path).into());
+    value.extend(listed(parameters::of_path(flavor, &kind.kind, path)));
     for operation in operations {
         value.insert(operation.method.to_owned(), describe(flavor, kind, path, &operation));
     }
@@ -112,11 +117,13 @@ fn describe(flavor: Flavor, kind: &Kind, path: &str, operation: &Operation) -> V
         "operationId": operation_id(kind, path, last, operation),
         "tags": [format!("{}_{}", camel(&kind.group, false), kind.version)],
         "description": format!("{} {}", operation.action, kind.kind),
-        "parameters": parameters::query(flavor, operation.parameters),
         "responses": responses,
         "x-kubernetes-action": operation.action,
         "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": of},
     });
+    if let Some(fields) = value.as_object_mut() {
+        fields.extend(listed(parameters::query(flavor, operation.parameters)));
+    }
     if flavor == Flavor::V2 {
         value["produces"] = json!(["application/json", "application/yaml"]);
         value["schemes"] = json!(["https"]);

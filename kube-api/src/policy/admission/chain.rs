@@ -1,5 +1,6 @@
 //! The steps that objects of the cluster describe, and a write's way through all steps.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use kube_api_kinds::lookup::Lookup;
@@ -10,7 +11,7 @@ use serde_json::Value;
 use super::phase::{Phase, Reviews};
 use super::policy::{self, MutatingPolicies, Policies, ValidatingPolicies};
 use super::webhook::{self, Asking, MutatingWebhooks, ValidatingWebhooks};
-use super::{Admission, CONNECT, Review, action};
+use super::{Admission, CONNECT, Review, Shown, action};
 use crate::catalog::Reader;
 use crate::catalog::view::KindName;
 use crate::policy::auth::Authorizer;
@@ -60,6 +61,7 @@ pub(crate) async fn start(
         Arc::new(validating_policies),
         Arc::new(validating),
     ];
+    chain.outside = chain.steps.len()..chain.steps.len() + steps.len();
     chain.steps.extend(steps);
     Ok(())
 }
@@ -68,6 +70,8 @@ pub(crate) async fn start(
 #[derive(Debug)]
 pub(crate) struct Chain {
     pub(crate) steps: Vec<Arc<dyn Admission>>,
+    /// The places of webhooks and policies among them.
+    outside: Range<usize>,
     /// Whether ResourceQuotas are enforced.
     pub(crate) has_quotas: bool,
     pub(crate) reviews: Reviews,
@@ -75,7 +79,7 @@ pub(crate) struct Chain {
 
 impl Chain {
     pub(crate) fn new(steps: Vec<Arc<dyn Admission>>) -> Self {
-        Self { steps, has_quotas: true, reviews: Reviews::default() }
+        Self { steps, outside: 0..0, has_quotas: true, reviews: Reviews::default() }
     }
 
     /// The steps that a write concerns, with their places.
@@ -105,14 +109,15 @@ impl Chain {
         review: &Review<'_>,
         object: &mut Value,
         old: Option<&Value>,
+        shown: &mut Shown<'_>,
     ) -> Result<()> {
         notes::round(|round| *round = notes::Round::default());
-        self.mutate(lookup, review, object, old).await?;
+        self.mutate(lookup, review, object, old, shown).await?;
         let again = notes::round(|round| {
             round.is_second = true;
             round.again
         });
-        if again { self.mutate(lookup, review, object, old).await } else { Ok(()) }
+        if again { self.mutate(lookup, review, object, old, shown).await } else { Ok(()) }
     }
 
     async fn mutate(
@@ -121,10 +126,15 @@ impl Chain {
         review: &Review<'_>,
         object: &mut Value,
         old: Option<&Value>,
+        shown: &mut Shown<'_>,
     ) -> Result<()> {
         let mut watch = self.reviews.phase(Phase::Admit, action(review.operation));
         for (at, step) in self.steps(review) {
-            watch.step(at, step.admit(review, object, old, lookup).await)?;
+            let outcome = match self.outside.contains(&at) {
+                true => Box::pin(shown.admit(&**step, review, (object, old), lookup)).await,
+                false => step.admit(review, object, old, lookup).await,
+            };
+            watch.step(at, outcome)?;
         }
         watch.end();
         Ok(())
@@ -137,6 +147,7 @@ impl Chain {
         review: &Review<'_>,
         object: Option<&Value>,
         old: Option<&Value>,
+        shown: &Shown<'_>,
     ) -> Result<()> {
         if object.is_none() {
             // With this a deletion begins, as other writes do with `admit`.
@@ -144,7 +155,11 @@ impl Chain {
         }
         let mut watch = self.reviews.phase(Phase::Validate, action(review.operation));
         for (at, step) in self.steps(review) {
-            watch.step(at, step.validate(review, object, old, lookup).await)?;
+            let outcome = match self.outside.contains(&at) {
+                true => Box::pin(shown.validate(&**step, review, (object, old), lookup)).await,
+                false => step.validate(review, object, old, lookup).await,
+            };
+            watch.step(at, outcome)?;
         }
         watch.end();
         Ok(())

@@ -33,6 +33,7 @@ mod registration;
 mod requester;
 mod runtime_class;
 mod service_account;
+mod shown;
 mod signer;
 mod tolerations;
 mod topology_labels;
@@ -56,6 +57,7 @@ pub(crate) use lineup::Lineup;
 pub(crate) use namespace::stays;
 pub(crate) use node_restriction::NodeRestriction;
 pub use pod_security::PodSecurityConfig;
+pub(crate) use shown::Shown;
 
 /// What a write does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

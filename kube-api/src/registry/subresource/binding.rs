@@ -12,7 +12,7 @@ use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
 use super::{Output, done};
-use crate::policy::admission::{Operation, Review};
+use crate::policy::admission::{Operation, Review, Shown};
 use crate::registry::{Assignment, Form, Registry, Subject};
 
 pub(super) async fn bind(
@@ -25,9 +25,9 @@ pub(super) async fn bind(
     let catalog = registry.catalog();
     let kind = catalog.kinds.by_kind("", "v1", "Binding").unwrap_or(&subject.kind);
     let review = Review { kind, ..subject.review(Operation::Create, options.dry_run) };
-    registry.admission.admit(&*registry.reader, &review, &mut binding, None).await?;
+    registry.admission.admit(&*registry.reader, &review, &mut binding, None, &mut Shown::default()).await?;
     form.invalid(&subject.name, validate(&binding))?;
-    registry.admission.check(&*registry.reader, &review, Some(&binding), None).await?;
+    registry.admission.check(&*registry.reader, &review, Some(&binding), None, &Shown::default()).await?;
     let assignment = Assignment {
         node: text(&binding, "/target/name").to_owned(),
         uid: meta(&binding, "uid").to_owned(),

@@ -12,7 +12,7 @@ use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
 use super::{Output, disruption, done};
-use crate::policy::admission::Operation;
+use crate::policy::admission::{Operation, Shown};
 use crate::registry::{Proposal, Registry, Subject};
 
 /// How often an eviction is tried again when somebody else was faster.
@@ -26,8 +26,8 @@ pub(super) async fn evict(
 ) -> Result<Output> {
     // Before a budget gives anything away.
     let review = subject.review(Operation::Create, options.dry_run);
-    registry.admission.admit(&*registry.reader, &review, &mut eviction, None).await?;
-    registry.admission.check(&*registry.reader, &review, Some(&eviction), None).await?;
+    registry.admission.admit(&*registry.reader, &review, &mut eviction, None, &mut Shown::default()).await?;
+    registry.admission.check(&*registry.reader, &review, Some(&eviction), None, &Shown::default()).await?;
     notes::decide();
     let body = eviction.get("deleteOptions").filter(|o| !o.is_null());
     let mut deletion = DeleteOptions::parse(&Query::default(), body)?;

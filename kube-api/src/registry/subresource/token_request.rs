@@ -11,7 +11,7 @@ use kube_api_storage::request::WriteOptions;
 use serde_json::{Map, Value, json};
 
 use super::Output;
-use crate::policy::admission::Operation;
+use crate::policy::admission::{Operation, Shown};
 use crate::policy::auth::{Authenticator, Tokens};
 use crate::registry::{Form, Registry, Subject};
 
@@ -38,11 +38,11 @@ pub(super) async fn issue(
     let uid = meta(&account, "uid");
     check_uid(subject, meta(&request, "uid"), uid)?;
     let review = subject.review(Operation::Create, options.dry_run);
-    registry.admission.admit(&*registry.reader, &review, &mut request, None).await?;
+    registry.admission.admit(&*registry.reader, &review, &mut request, None, &mut Shown::default()).await?;
     complete(&mut request, uid, tokens);
     let seconds = seconds(&request);
     check_ttl(subject, form, seconds)?;
-    registry.admission.check(&*registry.reader, &review, Some(&request), None).await?;
+    registry.admission.check(&*registry.reader, &review, Some(&request), None, &Shown::default()).await?;
     let mut kubernetes = Kubernetes {
         namespace: subject.namespace.clone(),
         serviceaccount: Bound { name: subject.name.clone(), uid: uid.to_owned() },

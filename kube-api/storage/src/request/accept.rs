@@ -13,7 +13,7 @@ pub enum Form {
     /// As they are.
     #[default]
     Object,
-    /// As a `meta.k8s.io/v1` Table.
+    /// As a `meta.k8s.io` Table.
     Table,
     /// Only their metadata.
     Metadata,
@@ -29,6 +29,9 @@ pub struct Accept {
     pub format: Format,
     #[doc(hidden)]
     pub gzip: bool,
+    /// Whether tables and metadata are wanted as `meta.k8s.io/v1beta1`.
+    #[doc(hidden)]
+    pub beta: bool,
 }
 
 /// What can be had at an address, beside JSON and YAML.
@@ -84,12 +87,12 @@ impl Accept {
         if wishes.is_empty() {
             return Ok(Self { gzip, ..Self::default() });
         }
-        let found = wishes.iter().find_map(|wish| look(wish, offer));
-        let (form, format) = found.ok_or_else(|| {
+        let found = wishes.iter().find_map(|wish| Some((look(wish, offer)?, is_beta(wish))));
+        let ((form, format), beta) = found.ok_or_else(|| {
             // The metadata of every object can be had in protobuf.
             Error::NotAcceptable(Offer { protobuf: true, ..offer }.media_types())
         })?;
-        Ok(Self { form, format, gzip })
+        Ok(Self { form, format, gzip, beta })
     }
 }
 
@@ -161,6 +164,8 @@ fn look(wish: &str, offer: Offer) -> Option<(Form, Format)> {
     let is_stream = parameters(wish).any(|(key, value)| key == "stream" && !value.is_empty());
     let matches = |format: &Format| {
         let is_it = matches!(essence, "*/*" | "application/*") || essence == format.media_type();
+        // The protobuf messages of `v1beta1` are not known here.
+        let is_it = is_it && !(is_beta(wish) && *format == Format::Protobuf);
         is_it && offer.has(form, *format) && !(is_stream && format.stream_type().is_none())
     };
     Format::ALL.into_iter().find(matches).map(|format| (form, format))
@@ -170,8 +175,14 @@ fn form(wish: &str) -> Option<Form> {
     let parameter = |name: &str| parameters(wish).find(|(k, _)| *k == name).map_or("", |(_, v)| v);
     match (parameter("as"), parameter("g"), parameter("v")) {
         ("", ..) => Some(Form::Object),
-        ("Table", "meta.k8s.io", "v1") => Some(Form::Table),
-        ("PartialObjectMetadata" | "PartialObjectMetadataList", "meta.k8s.io", "v1") => Some(Form::Metadata),
+        ("Table", "meta.k8s.io", "v1" | "v1beta1") => Some(Form::Table),
+        ("PartialObjectMetadata" | "PartialObjectMetadataList", "meta.k8s.io", "v1" | "v1beta1") => {
+            Some(Form::Metadata)
+        }
         _ => None,
     }
+}
+
+fn is_beta(wish: &str) -> bool {
+    parameters(wish).any(|parameter| parameter == ("v", "v1beta1")) && form(wish) != Some(Form::Object)
 }

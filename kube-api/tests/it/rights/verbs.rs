@@ -104,3 +104,46 @@ async fn who_may_only_update_creates_nothing() {
     assert_eq!(caller(&server, "maker", &[]).send("PUT", target, endpoints.clone()).await.code, 201);
     assert_eq!(changer.send("PUT", target, endpoints).await.code, 200);
 }
+
+#[tokio::test]
+async fn escalate_by_name_holds_where_the_url_has_the_name() {
+    let server = server().await;
+    let rule = |verbs: &[&str], names: &[&str]| json!({"verbs": verbs, "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["clusterroles"], "resourceNames": names});
+    super::grant(&server, "ann", json!([rule(&["create", "patch"], &[]), rule(&["escalate"], &["mine"])]))
+        .await;
+    let (ann, roles) = (caller(&server, "ann", &[]), format!("{RBAC}/clusterroles"));
+    let mighty = |name| {
+        super::role(
+            "ClusterRole",
+            name,
+            json!([{"verbs": ["get"], "apiGroups": [""], "resources": ["secrets"]}]),
+        )
+    };
+    assert_eq!(ann.send("POST", &roles, mighty("mine")).await.code, 403);
+    for (name, code) in [("other", 403), ("mine", 201)] {
+        let request = http::Request::patch(format!("{roles}/{name}?fieldManager=m"));
+        let request =
+            request.header("content-type", "application/apply-patch+yaml").body(mighty(name).to_string());
+        let response = tower::ServiceExt::oneshot(server.as_user(ann.user.clone()), request.unwrap()).await;
+        assert_eq!(response.unwrap().status(), code, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_may_leave_cannot_try_to_delete_others() {
+    let server = server().await;
+    super::grant(
+        &server,
+        "system:node:a",
+        json!([{"verbs": ["delete"], "apiGroups": [""], "resources": ["nodes"]}]),
+    )
+    .await;
+    let node = caller(&server, "system:node:a", &["system:nodes"]);
+    for (name, code) in [("a", 404), ("b", 403)] {
+        assert_eq!(
+            node.send("DELETE", &format!("/api/v1/nodes/{name}"), Value::Null).await.code,
+            code,
+            "{name}"
+        );
+    }
+}

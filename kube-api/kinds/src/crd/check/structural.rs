@@ -1,12 +1,12 @@
 //! Whether a schema is structural: every value has a type, and what combines alternatives says nothing about where values are.
 
+use kube_api_compat::regexp::Regex;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use serde_json::{Value, json};
 
 use super::schema::has;
 use crate::crd::definition::{is_true, items};
-use crate::crd::pattern::Pattern;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Level {
@@ -133,7 +133,7 @@ fn combined(schema: &Value, skips: [bool; 2], path: &str, errors: &mut Vec<Field
     }
     let pattern = text(schema, "/pattern");
     if !pattern.is_empty()
-        && let Some(error) = Pattern::new(pattern).error()
+        && let Err(error) = Regex::new(pattern)
     {
         let detail = format!("must be a valid regular expression, but isn't: {error}");
         errors.push(FieldError::invalid(format!("{path}.pattern"), pattern, detail));

@@ -1,12 +1,11 @@
 //! Formats of texts. What upstream does not know is not checked.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::LazyLock;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use kube_api_compat::base64;
+use kube_api_compat::regexp::Regex;
 use kube_api_schema::names;
-use regex::Regex;
 
 /// Formats that a regular expression describes.
 const PATTERNS: &[(&str, &str)] = &[
@@ -74,11 +73,11 @@ pub(super) fn fits(format: &str, text: &str) -> bool {
     let digits: String = text.chars().filter(|c| !matches!(c, '-' | ' ')).collect();
     match normal(format).as_str() {
         "" | "password" => true,
-        "byte" => !text.is_empty() && STANDARD.decode(text).is_ok(),
+        "byte" => !text.is_empty() && !text.contains(['\r', '\n']) && base64::decode(text).is_ok(),
         "cidr" => text.split_once('/').is_some_and(|(address, length)| is_range(address, length)),
         "date" => text.len() == 10 && text.parse::<jiff::civil::Date>().is_ok(),
         "datetime" => is_time(text),
-        "ipv4" => text.parse::<Ipv4Addr>().is_ok(),
+        "ipv4" => text.contains('.') && address(text).is_some(),
         "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
         "isbn" => is_isbn10(&digits) || is_isbn13(&digits),
         "isbn10" => is_isbn10(&digits),
@@ -92,9 +91,17 @@ pub(super) fn fits(format: &str, text: &str) -> bool {
     }
 }
 
+/// The numbers of an IPv4 address may have leading zeros.
+fn address(text: &str) -> Option<IpAddr> {
+    let number = |part: &str| part.parse::<u8>().ok().filter(|_| !part.starts_with('+'));
+    let numbers: Option<Vec<u8>> = text.split('.').map(number).collect();
+    let sloppy = numbers.and_then(|numbers| <[u8; 4]>::try_from(numbers).ok());
+    sloppy.map(IpAddr::from).or_else(|| text.parse().ok())
+}
+
 fn is_range(address: &str, length: &str) -> bool {
-    let bits = address.parse::<IpAddr>().map(|address| if address.is_ipv4() { 32 } else { 128 });
-    bits.is_ok_and(|bits| length.parse::<u8>().is_ok_and(|length| length <= bits))
+    let bits = self::address(address).map(|address| if address.is_ipv4() { 32 } else { 128 });
+    bits.is_some_and(|bits| length.parse::<u8>().is_ok_and(|length| length <= bits))
 }
 
 /// Labels of letters, digits, symbols and dashes; the last of several has letters alone.

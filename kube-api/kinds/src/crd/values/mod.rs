@@ -13,6 +13,7 @@ use kube_api_schema::budget::errors::{charged, exempt, size};
 use kube_api_schema::field::{FieldError, FieldErrorKind};
 use serde_json::Value;
 
+use super::lists;
 use super::node::{Additional, Limits, Node};
 
 pub(super) use formats::is_known as is_known_format;
@@ -24,7 +25,18 @@ const MAX_BYTES: usize = 1 << 20;
 
 /// What is wrong with a value that lies at `base`; empty for a whole object.
 pub(super) fn validate(schema: &Node, value: &Value, base: &str) -> Vec<FieldError> {
-    let found = exempt(|| Place { base, path: "" }.check(schema, value));
+    validate_change(schema, value, None, base)
+}
+
+/// The same with validation ratcheting: a part that equals its counterpart in `old` is not looked at. Fields have one by name and items of
+/// a map list by key; items of other lists have none.
+pub(super) fn validate_change(
+    schema: &Node,
+    value: &Value,
+    old: Option<&Value>,
+    base: &str,
+) -> Vec<FieldError> {
+    let found = exempt(|| Place { base, path: "", old }.check(schema, value));
     found.complaints.into_iter().map(|complaint| charged(complaint.error)).collect()
 }
 
@@ -73,6 +85,8 @@ impl Outcome {
 struct Place<'p> {
     base: &'p str,
     path: &'p str,
+    /// What was there before.
+    old: Option<&'p Value>,
 }
 
 impl Place<'_> {
@@ -106,6 +120,9 @@ impl Place<'_> {
     }
 
     fn check(self, schema: &Node, value: &Value) -> Outcome {
+        if self.old == Some(value) {
+            return Outcome::passed();
+        }
         let mut all = Outcome::default();
         let limits = schema.limits.as_deref();
         let mistyped = scalar::mistyped(self, schema, value);
@@ -118,7 +135,7 @@ impl Place<'_> {
         }
         if let Some(limits) = limits {
             if !value.is_null() {
-                all.merge(self.combined(limits, value));
+                all.merge(Place { old: None, ..self }.combined(limits, value));
             }
             all.merge(self.limited(limits, value));
         }
@@ -228,7 +245,7 @@ impl Place<'_> {
         }
         for (name, value) in map {
             let path = below(name);
-            let place = Place { path: &path, ..self };
+            let place = Place { path: &path, old: self.old.and_then(|old| old.get(name)), ..self };
             match (schema.properties.get(name), &schema.additional) {
                 (Some(schema), _) => all.merge(place.check(schema, value)),
                 (None, Additional::Schema(schema)) => all.merge(place.check(schema, value)),
@@ -250,11 +267,11 @@ impl Place<'_> {
     }
 
     fn list(self, schema: &Node, items: &[Value]) -> Outcome {
-        let mut all = Outcome::passed();
+        let (mut all, counterpart) = (Outcome::passed(), lists::counterparts(&schema.list, self.old));
         if let Some(schema) = schema.items.as_deref() {
             for (at, value) in items.iter().enumerate() {
                 let path = format!("{}[{at}]", self.path);
-                all.merge(Place { path: &path, ..self }.check(schema, value));
+                all.merge(Place { path: &path, old: counterpart(value), ..self }.check(schema, value));
             }
         }
         let Some(limits) = schema.limits.as_deref() else { return all };

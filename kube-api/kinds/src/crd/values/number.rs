@@ -21,7 +21,7 @@ pub(super) fn check(place: Place<'_>, limits: &Limits, number: &Number) -> Vec<C
             let error =
                 kube_api_schema::field::FieldError::invalid(place.whole(place.path), factor, text.as_str());
             found.push(Complaint { error, text });
-        } else if (value / factor).fract() != 0.0 {
+        } else if !is_multiple(number, factor) {
             found.push(place.invalid(number.clone(), &format!("should be a multiple of {factor}")));
         }
     }
@@ -36,4 +36,13 @@ pub(super) fn check(place: Place<'_>, limits: &Limits, number: &Number) -> Vec<C
         }
     }
     found
+}
+
+/// Quotients of fractions count as whole within a billionth, since 0.3 / 0.1 is 2.9999999999999996.
+fn is_multiple(number: &Number, factor: f64) -> bool {
+    if let Some(whole) = number.as_i64() {
+        return whole.checked_rem(factor as i64) == Some(0);
+    }
+    let quotient = number.as_f64().unwrap_or_default() / factor;
+    (quotient - quotient.round()).abs() <= 2e-9 * quotient.round().abs()
 }

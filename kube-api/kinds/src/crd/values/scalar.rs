@@ -6,13 +6,16 @@ use serde_json::Value;
 use super::{Complaint, Place, formats};
 use crate::crd::node::{Limits, Node};
 
+/// From here on a float does not stand for one integer.
+const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
+
 /// The type of a value, and the format that says how it is held.
 fn type_of(value: &Value) -> (&'static str, &'static str) {
     match value {
         Value::Null => ("null", ""),
         Value::Bool(_) => ("boolean", ""),
         Value::String(_) => ("string", ""),
-        Value::Number(number) if number.is_f64() => ("number", "float64"),
+        Value::Number(number) if !number.is_i64() => ("number", "float64"),
         Value::Number(_) => ("integer", "int64"),
         Value::Array(_) => ("array", ""),
         Value::Object(_) => ("object", ""),
@@ -31,7 +34,7 @@ pub(super) fn mistyped(place: Place<'_>, schema: &Node, value: &Value) -> Option
     if value.is_null() {
         return (!schema.is_nullable).then(|| place.mistyped(&wanted.join(","), found));
     }
-    let is_whole = value.as_f64().is_some_and(|number| number.fract() == 0.0);
+    let is_whole = value.as_f64().is_some_and(|number| number.fract() == 0.0 && number.abs() < MAX_EXACT);
     let fits = wanted.contains(&found)
         || (found == "number" && is_whole && wanted.contains(&"integer"))
         || (found == "integer" && wanted.contains(&"number"));

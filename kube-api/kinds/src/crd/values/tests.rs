@@ -118,3 +118,44 @@ fn not_every_element_of_a_long_list_is_named() {
     let schema = Node::parse(&json!({"type": "array", "items": {"type": "string"}}));
     assert_eq!(validate(&schema, &json!(vec![1; 100_000]), "").len(), MAX_COMPLAINTS);
 }
+
+#[test]
+fn numbers_and_formats_are_as_lenient_as_upstream() {
+    let multiple = |of: f64| json!({"type": "number", "multipleOf": of});
+    for (schema, value, is_valid) in [
+        (multiple(0.1), json!(0.3), true),
+        (multiple(0.01), json!(-19.99), true),
+        (multiple(0.1), json!(0.35), false),
+        (multiple(3.0), json!(9_007_199_254_740_993_i64), true),
+        (json!({"type": "integer"}), json!(1_u64 << 63), false),
+        (json!({"type": "string", "format": "ipv4"}), json!("01.1.1.1"), true),
+        (json!({"type": "string", "format": "ipv4"}), json!("1.1.1.256"), false),
+        (json!({"type": "string", "format": "byte"}), json!("YR=="), true),
+        (json!({"type": "string", "pattern": r"^[\w-_]+$"}), json!("a-b"), true),
+    ] {
+        assert_eq!(validate(&Node::parse(&schema), &value, "").is_empty(), is_valid, "{schema} {value}");
+    }
+}
+
+#[test]
+fn only_values_with_an_equal_counterpart_are_ratcheted() {
+    let short = json!({"type": "string", "maxLength": 1});
+    let item = json!({"type": "object", "properties": {"k": {"type": "integer"}, "v": short}});
+    let schema = Node::parse(&json!({"type": "object", "properties": {
+        "plain": short,
+        "set": {"type": "array", "x-kubernetes-list-type": "set", "items": short},
+        "map": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"], "items": item},
+    }}));
+    let old = json!({"plain": "aa", "set": ["aa"], "map": [{"k": 1, "v": "aa"}]});
+    for (change, expected) in [
+        (json!({"other": 1}), &[][..]),
+        (json!({"plain": "bb"}), &["plain"]),
+        (json!({"set": ["aa", "b"]}), &["set[0]"]),
+        (json!({"map": [{"k": 2, "v": "aa"}, {"k": 1, "v": "aa", "w": 1}]}), &["map[0].v"]),
+    ] {
+        let mut new = old.clone();
+        json_patch::merge(&mut new, &change);
+        let errors = validate_change(&schema, &new, Some(&old), "");
+        assert_eq!(errors.iter().map(|error| error.path.as_str()).collect::<Vec<_>>(), expected, "{change}");
+    }
+}

@@ -51,6 +51,9 @@ const EXPIRE: Names = &[("", "Event"), ("events.k8s.io", "Event")];
 const CLEANED_UP: Names = &[("apiextensions.k8s.io", "CustomResourceDefinition")];
 const ADDRESSED: Names = &[("", "Service")];
 const ORPHANING: Names = &[("", "ReplicationController"), ("batch", "Job")];
+/// Their generation counts changes of this part of the metadata too.
+const COUNTED: [(Names, &str); 2] =
+    [(&[("apps", "Deployment")], "annotations"), (&[("discovery.k8s.io", "EndpointSlice")], "labels")];
 const SPEC_FINALIZERS: Names = &[("", "Namespace")];
 
 pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
@@ -65,6 +68,7 @@ pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
         returns_deleted: is_in(RETURNED),
         spec_finalizers: is_in(SPEC_FINALIZERS),
         has_addresses: is_in(ADDRESSED),
+        generation_counts: COUNTED.into_iter().find(|(names, _)| is_in(names)).map(|(_, key)| key),
         orphans: is_in(ORPHANING),
         cleanup: is_in(CLEANED_UP).then_some(crate::crd::CLEANUP),
         ..Lifecycle::DEFAULT

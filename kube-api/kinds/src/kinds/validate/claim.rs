@@ -119,6 +119,8 @@ fn data_source(errors: &mut Errors, source: &Value, path: &Path<'_>) {
     }
 }
 
+const CLASS_ANNOTATION: &str = "/metadata/annotations/volume.beta.kubernetes.io~1storage-class";
+
 /// A claim stays as it is, but for its volume, which is found once, and its size once it is bound.
 fn claim_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Errors::default();
@@ -132,8 +134,17 @@ fn claim_update(new: &Value, old: &Value) -> Vec<FieldError> {
     if text(&then, "volumeName").is_empty() {
         keep("volumeName");
     }
-    if then.get("storageClassName").is_none() {
+    // The class is set once, and may move from the annotation to the field.
+    let (annotated, class) = (old.at(CLASS_ANNOTATION), new.at("/spec/storageClassName"));
+    let is_set = then.get("storageClassName").is_none() && class.is_some();
+    if is_set && (annotated.is_none() || annotated == class) {
         keep("storageClassName");
+    }
+    let [given, before] = [new, old].map(|claim| claim.at(CLASS_ANNOTATION).and_then(Value::as_str));
+    let has_moved = is_set && annotated == class && given.is_none();
+    if !has_moved && given.unwrap_or_default() != before.unwrap_or_default() {
+        let path = "metadata.annotations.volume.beta.kubernetes.io/storage-class";
+        errors.add(FieldError::invalid(path, given.unwrap_or_default(), "field is immutable"));
     }
     if bound {
         keep("volumeAttributesClassName");

@@ -15,6 +15,9 @@ use crate::kinds::Kind;
 impl Kind {
     /// What is wrong with `new` as it stands, less what was wrong with `old` already.
     pub(in crate::kinds) fn new_complaints(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        if let Some(errors) = self.strategy.validate_ratcheting(new, old) {
+            return errors;
+        }
         if self.strategy.validate(new).is_empty() {
             return Vec::new();
         }

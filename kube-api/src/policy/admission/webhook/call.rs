@@ -75,7 +75,7 @@ impl Hook {
         let question = review::question(version, &uid, request(write, matched), object, old);
         let reply = client.post(write.lookup, question.to_string().into(), self.timeout).await;
         let reply = reply.map_err(|error| format!("failed to call webhook: {error}"))?;
-        // A redirection is an answer like every other that is none; what stands in it is not repeated.
+        // What stands in any other answer is a stranger's, and not repeated.
         if !matches!(reply.status, StatusCode::OK | StatusCode::CREATED | StatusCode::ACCEPTED) {
             return Err(format!("failed to call webhook: the server answered {}", reply.status));
         }

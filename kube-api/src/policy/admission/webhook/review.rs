@@ -1,7 +1,6 @@
 //! `AdmissionReview`s: what a webhook is asked, and what it may answer.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use kube_api_compat::base64;
 use serde_json::{Value, json};
 
 /// What a webhook answers.
@@ -73,9 +72,7 @@ fn patch(response: &Value, strict: bool, mutating: bool) -> Result<Vec<u8>, Stri
     }
     match kind {
         Some(kind) if kind != "JSONPatch" => Err(format!("unsupported patch type {kind}")),
-        _ => {
-            STANDARD.decode(patch).map_err(|error| format!("illegal base64 data in response.patch: {error}"))
-        }
+        _ => base64::decode(patch).map_err(|error| format!("response.patch: {error}")),
     }
 }
 

@@ -196,6 +196,11 @@ fn own_node(node: &str, part: &str, info: &RequestInfo) -> Result<(), Refusal> {
     }
 }
 
+fn deletes_another(node: &str, info: &RequestInfo) -> bool {
+    (info.group.as_str(), info.resource.as_str(), info.verb.as_str()) == ("", "nodes", "delete")
+        && info.name != node
+}
+
 #[async_trait]
 impl Authorizer for NodeAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
@@ -207,6 +212,10 @@ impl Authorizer for NodeAuthorizer {
         let decided = match node_of(user) {
             None => Err(Refusal::new()),
             Some("") => Err(format!("unknown node for user {:?}", user.name)),
+            // A role may let nodes delete Nodes so that each can leave. Admission would only refuse those that exist.
+            Some(node) if deletes_another(node, &question.attributes.info) => {
+                return Verdict::Deny(format!("node '{node}' cannot delete another node").into());
+            }
             Some(node) => self.decide(node, question).await,
         };
         decided.map_or_else(|why| Verdict::NoOpinion(why.into()), |()| Verdict::Allow(Arc::default()))

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
+use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta_mut, text};
 use kube_api_schema::pointer::Reach;
@@ -55,7 +56,8 @@ impl Admission for NoEscalation {
 
 impl NoEscalation {
     async fn role(&self, review: &Review<'_>, role: &Value, old: Option<&Value>) -> Result<()> {
-        let name = if old.is_some() { review.name } else { "" };
+        // As for any verb, `resourceNames` only match the name in the URL.
+        let name = if old.is_some() || notes::is_addressed() { review.name } else { "" };
         if self.may(review, "escalate", &review.kind.plural, name).await {
             return Ok(());
         }
