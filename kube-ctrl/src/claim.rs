@@ -197,7 +197,7 @@ impl<K: Kind> Claim<K> {
 fn adopt<O: Kind, K: Kind>(owner: &O, object: &K, finalizer: Option<&str>) -> Action {
     let mut owners = object.meta().owner_references.clone().unwrap_or_default();
     owners.push(controller_reference(owner));
-    let mut action = set_owners(object, &owners);
+    let mut action = Action::from(owners_patch(object, &owners));
     let mut finalizers = object.meta().finalizers.clone().unwrap_or_default();
     let missing = finalizer.filter(|wanted| !finalizers.iter().any(|known| known == wanted));
     if let (Action::Patch(patch), Some(missing)) = (&mut action, missing) {
@@ -210,15 +210,15 @@ fn adopt<O: Kind, K: Kind>(owner: &O, object: &K, finalizer: Option<&str>) -> Ac
 fn release<O: Kind, K: Kind>(owner: &O, object: &K) -> Action {
     let mut owners = object.meta().owner_references.clone().unwrap_or_default();
     owners.retain(|reference| Some(&reference.uid) != owner.meta().uid.as_ref());
-    set_owners(object, &owners)
+    Action::from(owners_patch(object, &owners))
 }
 
 /// Replaces the owner references, provided that the object has not changed since it was seen.
-pub(crate) fn set_owners<K: Kind>(object: &K, owners: &[OwnerReference]) -> Action {
+pub(crate) fn owners_patch<K: Kind>(object: &K, owners: &[OwnerReference]) -> Patch {
     let body = serde_json::json!({"metadata": {
         "uid": object.meta().uid,
         "resourceVersion": object.meta().resource_version,
         "ownerReferences": owners,
     }});
-    Action::from(Patch { target: Target::of(object), subresource: None, body })
+    Patch { target: Target::of(object), subresource: None, body }
 }

@@ -1,7 +1,7 @@
 //! The volume claims of a set's pods: made from templates, and kept or deleted as the set's policy says.
 
 use super::{View, events, member};
-use crate::claim::set_owners;
+use crate::claim::owners_patch;
 use crate::pods::Pod;
 use crate::runner::{Action, Kind, Note, controller_reference};
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
@@ -133,7 +133,8 @@ fn tie_one(set: &StatefulSet, pod: &Pod, ordinal: i32, claim: &PersistentVolumeC
     if owners == known {
         return Vec::new();
     }
-    let mut actions = vec![set_owners(claim, &owners)];
+    // The controller's role may update claims, but not patch them.
+    let mut actions = vec![owners_patch(claim, &owners).amend()];
     if foreign {
         let name = claim.metadata.name.as_deref().unwrap_or_default();
         let message = format!(

@@ -166,7 +166,7 @@ fn claims_are_made_with_their_pod_and_go_with_what_the_policy_says() {
         view.claims.insert("data-db-1".into(), Arc::new(claim));
         let plan = plan::plan(&view, now());
         plan.actions.iter().find_map(|action| match action {
-            Action::Patch(patch) => {
+            Action::Amend(patch) => {
                 patch.body["metadata"]["ownerReferences"][0]["kind"].as_str().map(str::to_owned)
             }
             _ => None,

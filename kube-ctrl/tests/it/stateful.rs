@@ -123,6 +123,11 @@ async fn claims_outlive_their_pods(server: Server) {
     let told: Vec<_> =
         claims.iter().map(|claim| (claim.metadata.name.clone().unwrap(), owner(claim))).collect();
     assert_eq!(told, ["data-db-0", "data-db-1"].map(|name| (name.to_owned(), "StatefulSet".to_owned())));
+    // Now the owner of an existing claim has to change, with no more rights than upstream's role has.
+    let policy = json!({"whenScaled": "Delete"});
+    patch(&cluster, json!({"spec": {"replicas": 0, "persistentVolumeClaimRetentionPolicy": policy}})).await;
+    cluster.until("no pod", || async { images(&cluster).await.is_empty() }).await;
+    assert_eq!(owner(&cluster.list::<PersistentVolumeClaim>().await[0]), "Pod");
 }
 
 async fn a_replication_controller_keeps_its_pods_and_releases_others(server: Server) {
