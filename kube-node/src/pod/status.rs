@@ -13,7 +13,7 @@ use k8s_openapi::{
 
 use super::{
     backoff, conditions,
-    phase::{Phase, is_final, phase, shown, stopped_phase},
+    phase::{Phase, is_final, phase, says_over, shown, stopped_phase},
     plan::{Input, Wish, crash_wait, kept_until, restarts},
     resize,
     resources::qos_class,
@@ -45,7 +45,9 @@ pub(crate) fn compute(input: &Input<'_>, wish: Wish, stopped: bool, facts: &Node
     };
     // A pod that the node did not take has none, so that clients show why.
     let untouched = phase == Phase::Failed && input.observed.containers().is_empty();
-    let rejected = untouched && old.container_statuses.is_none();
+    let is_deleted = input.pod.metadata.deletion_timestamp.is_some();
+    let was_refused = !is_deleted || input.memory.ended.is_some() || says_over(&old);
+    let rejected = untouched && old.container_statuses.is_none() && was_refused;
     let shown = |list: Vec<ApiContainerStatus>| (!rejected && !list.is_empty()).then_some(list);
     let init = of(&[Kind::Init, Kind::Sidecar]);
     let apps = of(&[Kind::App]);
@@ -100,7 +102,8 @@ fn container_status(
     if waits {
         last = latest.filter(|c| c.state == ContainerState::Exited).or(last);
     }
-    if stopped && state.waiting.is_some() && input.pod.metadata.deletion_timestamp.is_some() {
+    let is_gone = stopped && input.pod.metadata.deletion_timestamp.is_some();
+    if is_gone && state.waiting.is_some() && had_turn(input, container) {
         state = lost_state();
     }
     let restarts = latest.map(|c| c.attempt).or(input.memory.restarts.get(name).copied()).unwrap_or(0);
@@ -130,6 +133,21 @@ fn container_status(
         allocated_resources: shown.and_then(|_| container.spec.resources.as_ref()?.requests.clone()),
         ..ApiContainerStatus::default()
     }
+}
+
+/// Whether a container might have been started. One that is still behind an init container stays waiting, even when the pod is gone.
+fn had_turn(input: &Input<'_>, container: &PodContainer) -> bool {
+    let is_init = |c: &&PodContainer| matches!(c.kind, Kind::Init | Kind::Sidecar);
+    let latest = |c: &PodContainer| input.observed.latest(c.name());
+    let before = input.containers.iter().filter(is_init).take_while(|c| c.name() != container.name());
+    let is_through = |c: &PodContainer| {
+        latest(c).is_some_and(|found| match c.kind {
+            Kind::Init => found.state == ContainerState::Exited && found.exit_code == 0,
+            _ => found.started_at.is_some(),
+        })
+    };
+    let has_apps = input.containers.iter().any(|c| c.kind == Kind::App && latest(c).is_some());
+    has_apps || latest(container).is_some() || before.last().is_none_or(is_through)
 }
 
 /// What was told last of a container whose successor is just being started.
@@ -245,3 +263,6 @@ fn lost_state() -> ApiState {
     };
     ApiState { terminated: Some(terminated), ..ApiState::default() }
 }
+
+#[cfg(test)]
+mod tests;
