@@ -86,7 +86,7 @@ pub fn renew_kubeconfig(
 fn parse(existing: &str) -> Result<Config, KubeconfigError> {
     match existing.trim() {
         "" => Ok(Config::default()),
-        text => serde_saphyr::from_str(text).map_err(|error| KubeconfigError(error.into())),
+        text => kube_api_compat::yaml::from_str(text).map_err(|error| KubeconfigError(error.into())),
     }
 }
 
