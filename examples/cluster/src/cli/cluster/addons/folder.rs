@@ -48,13 +48,9 @@ pub(super) fn objects(path: &Path) -> Result<Vec<Value>, Failure> {
     parse(&fs::read_to_string(path)?)
 }
 
-/// Errors show no lines of the file, which may hold Secrets. The parser's usual budget is too small for the CRDs of large operators.
+/// Errors show no lines of the file, which may hold Secrets.
 fn parse(text: &str) -> Result<Vec<Value>, Failure> {
-    let most = LARGEST as usize;
-    let budget = serde_saphyr::budget! { max_events: most, max_nodes: most / 8, max_documents: 10_000, max_depth: 256 };
-    let options = serde_saphyr::options! { with_snippet: false, budget: budget };
-    let documents =
-        serde_saphyr::from_multiple_with_options::<Value>(text.trim_start_matches('\u{feff}'), options)?;
+    let documents = kube_api_compat::yaml::documents::<Value>(text)?;
     let unpacked = documents.into_iter().filter(|document| !document.is_null()).flat_map(|mut document| {
         let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
         let items =

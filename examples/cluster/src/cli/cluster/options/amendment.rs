@@ -110,7 +110,7 @@ pub(in crate::cli::cluster) fn amend(text: String, role: &str, all: &[Amendment]
             && pod["metadata"].is_object()
             && (annotations.is_object() || annotations.is_null())
     };
-    let pod = serde_saphyr::from_str::<Value>(&text).ok().filter(is_ours);
+    let pod = kube_api_compat::yaml::from_str::<Value>(&text).ok().filter(is_ours);
     let Some((amendment, mut pod)) = all.iter().find(|one| one.role == role).zip(pod) else {
         return Ok(text);
     };
