@@ -11,8 +11,8 @@ use crate::backup::{Manifest, Restore, RestoreConfig};
 use crate::cli::Failure;
 use crate::cli::cluster::maintenance::state::{self, State};
 use crate::cli::cluster::maintenance::{BackupTarget, backups};
-use crate::cli::cluster::ranges;
 use crate::cli::cluster::statics::{self, ROLES};
+use crate::cli::cluster::{node_name, ranges};
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::{StateDir, make_private};
 
@@ -74,8 +74,11 @@ impl RestoreCommand {
 
     async fn install(&self, staged: Restore) -> Result<Option<PathBuf>, Failure> {
         let (flags, dir) = (self.of.flags()?, &self.of.data_dir);
-        let were_static =
-            statics::retire(&flags, &ROLES).await? || staged.manifest().is_some_and(|it| it.static_pods);
+        if dir.join("kubelet").exists() {
+            // The machine keeps its name, whatever the restored certificates say.
+            node_name::settle(&flags)?;
+        }
+        statics::retire(&flags, &ROLES).await?;
         // From here on, an interrupted restore is lost data and no first start.
         let mut state = State::default();
         (state.has_store, state.program) = (true, state::program());
@@ -83,9 +86,6 @@ impl RestoreCommand {
         let manifests = ROLES.map(|role| format!("manifests/{role}.yaml.old"));
         let outdated = Vec::from_iter(manifests.iter().map(String::as_str).chain(MEMBERSHIP));
         let kept = staged.install(&outdated)?;
-        if were_static {
-            statics::note_restored(&flags.manifests())?;
-        }
         // Static pods could not ask the store for the ranges.
         let store = EmbeddedStore::open(dir.join("store"), Config::default()).await?;
         ranges::settle(&flags, Some(&store), &Progress::new()).await?;

@@ -17,8 +17,6 @@ use crate::cli::{Failure, machine};
 /// How long a role may take to end.
 const GRACE: Duration = Duration::from_secs(10);
 
-const RESTORED: &str = ".restored";
-
 /// Puts a manifest of these roles into the folder. One that was there, or was put aside, stays as somebody has edited it.
 pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<(), Failure> {
     fs::create_dir_all(folder)?;
@@ -45,6 +43,7 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<()
             // Or a member that lost its data would found a second cluster.
             text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
         }
+        let text = crate::cli::cluster::options::amend(text, role, &plan.options)?;
         if known.as_ref() != Some(&text) {
             put(folder, role, &text)?;
         }
@@ -60,12 +59,6 @@ pub(super) fn put(folder: &Path, role: &str, text: &str) -> Result<(), Failure> 
     Ok(fs::rename(&fresh, folder.join(format!("{role}.yaml")))?)
 }
 
-/// Notes that a restored store was that of static pods, so that the next [`retire`] says that there were some.
-pub(in crate::cli::cluster) fn note_restored(folder: &Path) -> Result<(), Failure> {
-    fs::create_dir_all(folder)?;
-    Ok(fs::write(folder.join(RESTORED), "")?)
-}
-
 /// Ends those of these roles that still run as static pods of an earlier start, and puts their manifests aside. Whether there were any.
 pub(in crate::cli::cluster) async fn retire(flags: &Flags, which: &[&str]) -> Result<bool, Failure> {
     let folder = flags.manifests();
@@ -78,7 +71,7 @@ pub(in crate::cli::cluster) async fn retire(flags: &Flags, which: &[&str]) -> Re
         }
     }
     if roles.is_empty() || !machine::is_root() {
-        return Ok(fs::remove_file(folder.join(RESTORED)).is_ok() || !roles.is_empty());
+        return Ok(!roles.is_empty());
     }
     let runtime = open_embedded(&flags.data_dir, &[flags.cluster_cidr]).await?;
     for role in roles {
