@@ -20,8 +20,6 @@ pub struct Manifest {
     pub node: String,
     /// The release that wrote it.
     pub version: String,
-    /// Whether the control plane ran as static pods.
-    pub static_pods: bool,
     /// The SHA-256 of each file, by its path in the archive.
     pub files: BTreeMap<String, String>,
 }

@@ -8,7 +8,8 @@ use super::manifest::FORMAT;
 use super::{Error, Manifest, Recipient, Result, archive, encryption};
 
 /// The files of a data directory that are a cluster's settings. Those that describe the machine are left out.
-pub(super) const SETTINGS: [&str; 3] = ["ranges.json", "registries.yaml", "config.yaml"];
+pub(super) const SETTINGS: [&str; 5] =
+    ["ranges.json", "registries.yaml", "config.yaml", "addons", "addons.json"];
 
 /// A backup that is to be written.
 #[derive(Clone, Debug)]
@@ -64,7 +65,6 @@ impl Backup {
             created: self.created,
             node: self.node.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
-            static_pods: self.data_dir.join("manifests/kube-apiserver.yaml").exists(),
             files: BTreeMap::new(),
         }
     }

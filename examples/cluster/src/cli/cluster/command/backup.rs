@@ -8,6 +8,7 @@ use super::DataDir;
 use crate::backup::{Name, Reason};
 use crate::cli::Failure;
 use crate::cli::cluster::maintenance::{BackupTarget, backups, store};
+use crate::cli::cluster::node_name;
 use crate::cli::progress::Progress;
 
 #[derive(Args, Debug)]
@@ -37,6 +38,7 @@ impl BackupCommand {
             return Ok(());
         }
         store::refuse_external(dir)?;
+        node_name::recall(&self.of.flags()?);
         let (name, file) = backups::take(dir, &flags, Reason::Manual, self.file).await?;
         terminal.say(&format!("{} is written and verified", file.display()));
         if backups::upload(&flags, &name, &file).await? {

@@ -28,11 +28,17 @@ pub(super) struct Published {
     version: Option<String>,
 }
 
-fn cipher(pki: &Path) -> Result<LessSafeKey, Failure> {
+/// One for each key in that file, which has two while the CAs are rotated. The first seals.
+fn ciphers(pki: &Path) -> Result<Vec<LessSafeKey>, Failure> {
     let path = pki.join(SHARED);
-    let secret = std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let extracted = Salt::new(HKDF_SHA256, NAME.as_bytes()).extract(&secret);
-    Ok(LessSafeKey::new(extracted.expand(&[], &AES_256_GCM).map_err(|_| "failed to derive a key")?.into()))
+    let secrets = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let cipher = |secret: &str| {
+        let extracted = Salt::new(HKDF_SHA256, NAME.as_bytes()).extract(secret.as_bytes());
+        Ok(LessSafeKey::new(
+            extracted.expand(&[], &AES_256_GCM).map_err(|_| "failed to derive a key")?.into(),
+        ))
+    };
+    secrets.split("-----BEGIN").skip(1).map(cipher).collect()
 }
 
 impl Published {
@@ -56,11 +62,11 @@ impl Published {
         pki: &Path,
     ) -> Result<(), Failure> {
         let (nonce, mut text) = (random::<NONCE_LEN>()?, serde_json::to_vec(keyring)?);
-        let sealed = cipher(pki)?.seal_in_place_append_tag(
-            Nonce::assume_unique_for_key(nonce),
-            Aad::empty(),
-            &mut text,
-        );
+        let ciphers = ciphers(pki)?;
+        let sealed = ciphers
+            .first()
+            .ok_or_else(|| format!("pki/{SHARED} holds no key"))?
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text);
         sealed.map_err(|_| "failed to encrypt the keys")?;
         let data = json!({"generation": keyring.generation.to_string(), "sealed": STANDARD.encode([&nonce[..], &text].concat())});
         let map = json!({"metadata": {"name": NAME, "resourceVersion": before.map(|before| &before.version)}, "data": data});
@@ -81,13 +87,16 @@ impl Published {
     }
 
     pub(super) fn open(&self, pki: &Path) -> Result<Keyring, Failure> {
-        let (cipher, mut sealed) =
-            (cipher(pki)?, STANDARD.decode(self.data.get("sealed").map_or("", String::as_str))?);
-        let text = sealed.split_first_chunk_mut().and_then(|(nonce, text)| {
-            cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), text).ok()
+        let sealed = STANDARD.decode(self.data.get("sealed").map_or("", String::as_str))?;
+        let text = ciphers(pki)?.iter().find_map(|cipher| {
+            let (nonce, text) = sealed.split_first_chunk()?;
+            cipher
+                .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), &mut text.to_vec())
+                .ok()
+                .map(|text| text.to_vec())
         });
         Ok(serde_json::from_slice(
-            text.ok_or_else(|| format!("pki/{SHARED} does not decrypt the ConfigMap kube-system/{NAME}"))?,
+            &text.ok_or_else(|| format!("pki/{SHARED} does not decrypt the ConfigMap kube-system/{NAME}"))?,
         )?)
     }
 

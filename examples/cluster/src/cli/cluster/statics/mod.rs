@@ -20,7 +20,7 @@ use crate::cli::progress::Progress;
 use crate::cli::state_dir::make_private;
 use crate::cli::{Failure, demo_image, etcd_member, machine, rights};
 pub(super) use admin::retrying;
-pub(super) use folder::{note_restored, retire};
+pub(super) use folder::retire;
 use manifests::Plan;
 pub(super) use manifests::{PROGRAM, ROLES};
 pub(super) use revision::refresh;
