@@ -50,7 +50,11 @@ impl Heartbeat {
                 ..OwnerReference::default()
             });
         }
-        let patch = json!({"spec": {"renewTime": now, "holderIdentity": name}});
+        let mut patch = json!({"spec": {"renewTime": now, "holderIdentity": name}});
+        // The Lease may have been created before the Node.
+        if let Some(owner) = owner {
+            patch["metadata"] = json!({"ownerReferences": [owner]});
+        }
         match leases.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await {
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             other => return other.map(|_| ()).map_err(Into::into),
