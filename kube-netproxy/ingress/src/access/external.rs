@@ -59,7 +59,11 @@ impl External {
 
     /// Removes what only the server may say, and with it the client's means to have that dropped as hop-by-hop.
     pub(crate) fn strip(&self, headers: &mut HeaderMap) {
-        self.headers.iter().for_each(|name| _ = headers.remove(name));
+        // Backends in the manner of CGI take an underscore for a hyphen.
+        let plain = |name: &HeaderName| name.as_str().replace('_', "-");
+        let is_reserved = |name: &&HeaderName| self.headers.iter().any(|own| plain(own) == plain(name));
+        let forged: Vec<_> = headers.keys().filter(is_reserved).cloned().collect();
+        forged.iter().for_each(|name| _ = headers.remove(name));
         let options = headers.get_all("connection").iter().filter_map(|line| line.to_str().ok());
         let is_upgrade =
             options.flat_map(|line| line.split(',')).any(|one| one.trim().eq_ignore_ascii_case("upgrade"));

@@ -161,7 +161,7 @@ async fn another_server_decides_who_gets_in() {
         (("auth-url", "http://web.shop.svc.cluster.local/auth"), ("auth-response-headers", "X-User"));
     let cases: [(_, &[_]); 4] = [
         (
-            "GET /a\nx-status: 202\nx-user: root\nconnection: x-user",
+            "GET /a\nx-status: 202\nx-user: root\nx_user: root\nconnection: x-user",
             &[r#""x-user": "http://a.test/a""#, "!root", "set-cookie: session=new"],
         ),
         ("GET /a\nx-status: 401", &[" 401 "]),
