@@ -313,12 +313,13 @@ fn negated<'d>(value: &Value<'d>) -> Evaluated<'d> {
 }
 
 /// Bytes and elements, to bound the work of comparing. A list in which others occur again and again is larger than the memory it
-/// takes, so that counting ends where no budget goes.
+/// takes, so counting has an end, and what goes beyond it gets a size that no expression may read.
 pub(crate) fn size_of(value: &Value<'_>) -> usize {
     const END: usize = 20_000_000;
+    const UNREADABLE: usize = 200 * crate::MAX_COST as usize;
     let mut left = END;
     count(value, &mut left);
-    END - left
+    if left == 0 { UNREADABLE } else { END - left }
 }
 
 fn count(value: &Value<'_>, left: &mut usize) {

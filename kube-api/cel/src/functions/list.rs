@@ -148,7 +148,7 @@ pub(crate) fn sorted<'d>(
         }
     }
     // Each key is compared with some twenty others at most, because longer lists are too dear to make.
-    run.pay(keys.iter().map(|key| 20 * (size_of(key) + 1)).sum())?;
+    run.pay(keys.iter().fold(0, |sum: usize, key| sum.saturating_add(20 * (size_of(key) + 1))))?;
     let mut pairs: Vec<_> = keys.into_iter().zip(items).collect();
     pairs.sort_by(|(a, _), (b, _)| a.compare(b).unwrap_or(Ordering::Equal));
     Ok(Value::list(pairs.into_iter().map(|(_, item)| item).collect()))

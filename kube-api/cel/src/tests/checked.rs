@@ -174,3 +174,13 @@ fn data_near_the_limit_of_upstream_is_within_the_limit_here() {
         );
     }
 }
+
+#[test]
+fn a_list_that_is_larger_than_its_memory_cannot_be_compared() {
+    let double =
+        |inner: String, level: usize| format!("cel.bind(v{}, [v{level}, v{level}], {inner})", level + 1);
+    for comparison in ["v35 == v35", "v35 in [v35]", "[v35].indexOf(v35) == 0"] {
+        let expression = format!("cel.bind(v0, [1], {})", (0..35).rev().fold(comparison.to_owned(), double));
+        super::check(&[(&expression, "operation cancelled: actual cost limit exceeded")]);
+    }
+}
