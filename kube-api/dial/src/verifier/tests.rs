@@ -138,15 +138,16 @@ fn what_openssl_makes_is_accepted_with_all_checks() {
 
 #[test]
 fn only_a_valid_ca_signs_for_others() {
+    type Change = fn(&mut CertificateParams);
     let issuer_key = key();
-    let named = |name: &str, change: fn(&mut CertificateParams)| {
+    let named = |name: &str, change: Change| {
         let mut params = params();
         params.distinguished_name.push(rcgen::DnType::CommonName, name);
         change(&mut params);
         params
     };
     let root = self_signed(&issuer_key, |_| {});
-    let changes: [(fn(&mut CertificateParams), bool); 5] = [
+    let changes: [(Change, bool); 5] = [
         (|_| {}, true),
         (|params| params.is_ca = IsCa::ExplicitNoCa, false),
         (|params| params.is_ca = IsCa::NoCa, false),
