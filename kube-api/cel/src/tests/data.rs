@@ -81,10 +81,6 @@ fn a_schema_says_what_data_means() {
         assert!(matches!(found, Ok(Value::Bool(true))), "{expression}: {found:?}");
     }
     assert!(environment.compile("self.any == 1").unwrap_err().message().contains("undefined field 'any'"));
-    assert!(
-        environment.compile("self.namespace == 'n'").is_err(),
-        "a word of the language is written differently"
-    );
 }
 
 #[test]

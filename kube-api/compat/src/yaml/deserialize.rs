@@ -90,11 +90,16 @@ impl<'de> Deserializer<'de> for &'de Node {
         self.here(visitor.visit_map(map(last_of_each(entries))))
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Error> {
+    /// An unknown key is passed on even if it is null: in `{password:secret}` it is a mistake.
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        fields: &[&str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         let Some(entries) = self.entries() else { return self.deserialize_any(visitor) };
-        self.here(
-            visitor.visit_map(map(last_of_each(entries).into_iter().filter(|(_, value)| !value.is_null()))),
-        )
+        let is_given = |(key, value): &&(Node, Node)| !value.is_null() || !fields.contains(&key.text());
+        self.here(visitor.visit_map(map(last_of_each(entries).into_iter().filter(is_given))))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Error> {

@@ -60,6 +60,7 @@ fn errors_name_the_line() {
         ("password: a\n\nport: x\n", "line 3: invalid type: string \"x\", expected u16"),
         ("lists:\n  a:\n  - 1\n  - 300\n", "line 4: invalid value: integer `300`, expected u8"),
         ("# c\nport: 1\nprot: 2\n", "line 3: unknown field `prot`"),
+        ("{port:1}", "line 1: unknown field `port:1`"),
         ("port: 1\nport: 2\n", "line 2: key \"port\" already set in map"),
         ("port: 1\npassword: a: b\n", "line 2: "),
         ("\n[1]: a\n", "line 2: invalid map key"),
