@@ -25,8 +25,8 @@ impl<'d> Run<'d, '_> {
             steps = self.chosen(steps, condition)?;
         }
         match kind {
-            Macro::All => self.decide(steps.into_iter(), false, |run, step| run.step(step, body)),
-            Macro::Exists => self.decide(steps.into_iter(), true, |run, step| run.step(step, body)),
+            Macro::All => self.decide(steps.into_iter(), false, |run, step| run.test(step, body)),
+            Macro::Exists => self.decide(steps.into_iter(), true, |run, step| run.test(step, body)),
             Macro::ExistsOne => Ok(Value::Bool(self.chosen(steps, body)?.len() == 1)),
             Macro::Filter => {
                 let chosen = self.chosen(steps, body)?;
@@ -55,6 +55,13 @@ impl<'d> Run<'d, '_> {
             Some(second) => self.with([first, second], body),
             None => self.with([first], body),
         }
+    }
+
+    /// A step of `all` or `exists`. Upstream charges 3 units or more for its loop, and we a little less: what it accepts stays within the
+    /// limit, and what it finds far too dear is refused here too.
+    fn test(&mut self, step: Step<'d>, body: &Expr) -> Evaluated<'d> {
+        self.work(200)?;
+        self.step(step, body)
     }
 
     fn mapped(&mut self, steps: Vec<Step<'d>>, body: &Expr) -> Result<Vec<Value<'d>>, Failure> {

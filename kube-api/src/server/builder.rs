@@ -337,13 +337,17 @@ impl Builder {
             }
             (None, None) => {}
         }
-        let is_stock = keys.is_some();
-        self.encryption = self.encryption.take().map(|encryption| encryption.with_keys(keys));
+        self.encryption = self.encryption.take().map(|encryption| encryption.with_keys(keys.clone()));
         let Self { kinds, encryption, requires_keys, .. } = &*self;
-        Survey { kinds, encryption: encryption.as_ref(), requires_keys: *requires_keys, is_stock }
-            .check(&*self.store)
-            .await?;
-        Ok(is_stock)
+        Survey {
+            kinds,
+            encryption: encryption.as_ref(),
+            requires_keys: *requires_keys,
+            stock: keys.as_ref(),
+        }
+        .check(&*self.store)
+        .await?;
+        Ok(keys.is_some())
     }
 
     async fn start(mut self) -> Result<ApiServer> {

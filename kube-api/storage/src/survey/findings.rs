@@ -7,6 +7,7 @@ use kube_api_kinds::kinds::Kinds;
 use kube_store::KeyValue;
 
 use crate::encrypt::ENCRYPTED;
+use crate::stock::Translation;
 
 /// Folders that a stock server calls otherwise than their resource.
 const STOCK: [&str; 4] = ["minions", "controllers", "ingress", "podsecuritypolicy"];
@@ -91,7 +92,7 @@ impl Findings {
     }
 
     /// Notes a stock cluster's key; whether its value is encrypted or an object.
-    pub(super) fn decode(&mut self, found: &KeyValue) -> bool {
+    pub(super) fn decode(&mut self, keys: &impl Translation, found: &KeyValue) -> bool {
         match crate::stock::decode(found) {
             _ if found.value.starts_with(ENCRYPTED) => true,
             Ok(object) => object.is_some(),
@@ -99,7 +100,7 @@ impl Findings {
                 if self.undecodable.0.count == 0 {
                     self.undecodable.1 = why;
                 }
-                self.undecodable.0.add(&found.key);
+                self.undecodable.0.add(&keys.key(&found.key));
                 false
             }
         }

@@ -9,6 +9,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_store::{KeyRange, KeyValue, RangeRequest, Store};
 
 use crate::encrypt::{ENCRYPTED, Encryption};
+use crate::stock::Keys;
 use findings::{Findings, Layout};
 
 const FIRST: &[u8] = b"/registry/";
@@ -25,8 +26,8 @@ pub struct Survey<'s> {
     pub encryption: Option<&'s Encryption>,
     /// Whether objects that cannot be decrypted are a reason not to start.
     pub requires_keys: bool,
-    /// Whether the store is a stock cluster's, seen through its [`Keys`](crate::stock::Keys).
-    pub is_stock: bool,
+    /// The keys through which a stock cluster's store is seen.
+    pub stock: Option<&'s Keys>,
 }
 
 impl Survey<'_> {
@@ -38,8 +39,10 @@ impl Survey<'_> {
             let range = KeyRange::Range(from, Bytes::from_static(END));
             let page = store.range(RangeRequest::new(range).with_limit(PAGE)).await?.kvs;
             for found in &page {
-                let is_object =
-                    if self.is_stock { findings.decode(found) } else { findings.place(&layout, found) };
+                let is_object = match self.stock {
+                    Some(keys) => findings.decode(keys, found),
+                    None => findings.place(&layout, found),
+                };
                 if is_object && self.requires_keys {
                     self.decrypt(found, &mut findings).await;
                 }

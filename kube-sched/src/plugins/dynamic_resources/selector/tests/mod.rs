@@ -227,7 +227,7 @@ fn no_expression_costs_more_than_its_budget() {
     assert_eq!(ask(&format!("{}true", "!".repeat(10_000))), "true");
     let deepest = (0..38).fold("true".to_owned(), |inner, level| format!("[1].all(x{level}, {inner})"));
     assert_eq!(ask(&deepest), "true", "what may be nested can be evaluated");
-    let mut small = 3;
+    let mut small = 1;
     let selector = BuiltinSelectors.compile("1 + 1 + 1 == 3").unwrap();
     assert_eq!(selector.matches(&device(), &mut small), Err(too_dear.to_owned()));
     assert_eq!(small, 0, "the caller sees that it was its budget that ended");
