@@ -1,6 +1,6 @@
 """Compares what the server answers with what its OpenAPI documents say: every GET that needs no more than the name of something there is.
 
-Times may be null although no schema says so; upstream's schemas do not say it either.
+Times and a CSINode's topology keys may be null although no schema says so; upstream's schemas do not say it either.
 """
 
 import functools
@@ -52,7 +52,8 @@ def nullable(value):
         return value
     if value.get("format") == "date-time":
         return {"type": ["string", "null"]}
-    return {key: nullable(one) for key, one in value.items()}
+    keys = {"topologyKeys": {"type": ["array", "null"], "items": {"type": "string"}}} if "topologyKeys" in value else {}
+    return {key: nullable(one) for key, one in value.items()} | keys
 
 
 def complaints(operation, answer, components):
