@@ -8,6 +8,7 @@ use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet}
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::ReplicationController;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
+use kube_ctrl_informer::Field;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ macro_rules! owners {
     ($($owner:ty),*) => {$(
         impl Owner for $owner {
             fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
-                self.spec.as_ref().map(|spec| Cow::Borrowed(&spec.selector))
+                self.spec.given().map(|spec| Cow::Borrowed(&spec.selector))
             }
         }
     )*};

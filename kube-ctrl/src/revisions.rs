@@ -10,6 +10,7 @@ use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use kube::api::ObjectMeta;
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ pub(crate) fn name<O: Kind>(
 
 /// The template that a revision holds.
 pub(crate) fn template_of(revision: &ControllerRevision) -> Option<PodTemplateSpec> {
-    let template = revision.data.as_ref()?.0.get("spec")?.get("template")?;
+    let template = revision.data.given()?.0.get("spec")?.get("template")?;
     serde_json::from_value(template.clone()).ok()
 }
 
@@ -72,13 +73,13 @@ impl Revisions {
         all.sort_by_key(age);
         let same = all.iter().rposition(|revision| holds(revision, template));
         let others = all.iter().enumerate().filter(|(at, _)| Some(*at) != same);
-        let next = others.map(|(_, revision)| revision.revision).max().unwrap_or(0) + 1;
+        let next = others.map(|(_, revision)| revision.revision.value()).max().unwrap_or(0) + 1;
         let Some(same) = same.and_then(|at| all.get(at).cloned()) else {
             let new = new(owner, template, collisions, hash_label, next);
             let write = Some(Action::Create(new.clone().into(), None));
             return Self { all, newest: Arc::new(new), write };
         };
-        let write = (same.revision < next).then(|| renumber(&same, next));
+        let write = (same.revision.value() < next).then(|| renumber(&same, next));
         Self { all, newest: same, write }
     }
 
@@ -152,8 +153,8 @@ fn new<O: Kind>(
     };
     ControllerRevision {
         metadata,
-        data: Some(RawExtension(json!({"spec": {"template": content}}))),
-        revision,
+        data: Field::of(RawExtension(json!({"spec": {"template": content}}))),
+        revision: Field::of(revision),
     }
 }
 

@@ -92,6 +92,7 @@ pub mod snapshot;
 pub mod terms;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod workload;
 
 pub use complaint::Complaint;
 pub use config::{ClientConnection, Config, LeaderElection, Settings};

@@ -1,5 +1,6 @@
 //! `kube-scheduler`: two processes and their lease, what they serve, what they write and what they refuse.
 
+use kube_ctrl_informer::Field;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -167,7 +168,7 @@ async fn callers_of_metrics_are_asked_who_they_are_if_somebody_can_tell() {
         assert_eq!(ask(None, path).await, Err(403), "{path}");
     }
     assert_eq!(ask(Some("made.up.token"), "/metrics").await, Err(401));
-    let (stranger, controller) = (token("stranger").await, token("metrics-controller").await);
+    let (stranger, controller) = (token("stranger").await.value(), token("metrics-controller").await.value());
     assert_eq!(ask(Some(&stranger), "/metrics").await, Err(403));
     assert_eq!(ask(Some(&controller), "/metrics").await, Ok(true));
     assert_eq!(ask(Some(&controller), "/configz").await, Ok(true));

@@ -260,7 +260,13 @@ async fn kube_rs_applies() {
     let mut config = web("2");
     config["spec"]["template"]["spec"]["containers"][0].as_object_mut().unwrap().remove("ports");
     let changed = deployments.patch("web", &params, &Patch::Apply(config.clone())).await.unwrap();
-    let container = changed.spec.unwrap().template.spec.unwrap().containers.remove(0);
+    let container = Option::<k8s_openapi::api::apps::v1::DeploymentSpec>::from(changed.spec)
+        .unwrap()
+        .template
+        .spec
+        .unwrap()
+        .containers
+        .remove(0);
     assert_eq!((container.image.as_deref(), container.ports), (Some("2"), None));
     let error =
         deployments.patch("web", &PatchParams::apply("other"), &Patch::Apply(web("3"))).await.unwrap_err();

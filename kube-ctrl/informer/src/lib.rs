@@ -60,6 +60,7 @@
 //! | `text` | an object's identity from raw JSON ([`Head`]), and a projection of the fields to decode ([`Sieve`]) |
 //! | `event`, `legible`, `complaints` | watch events, undecodable objects and warnings |
 //! | `informer`, `key` | the cache |
+//! | `field` | [`Field`], for what is optional in only some API versions |
 //! | `known` | a watched map of derived values, for recomputing on any change |
 //! | [`events`] | event recording |
 //! | [`leader`] | Lease-based leader election |
@@ -69,6 +70,7 @@ pub mod leader;
 
 mod complaints;
 mod event;
+mod field;
 mod follower;
 mod informer;
 mod key;
@@ -82,6 +84,7 @@ mod text;
 mod wire;
 
 pub use event::{Event, ReadError, Versioned, decode, decode_metadata};
+pub use field::Field;
 pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;
 pub use known::Known;

@@ -9,6 +9,7 @@ use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use k8s_openapi::api::batch::v1::{CronJob, CronJobSpec, CronJobStatus, Job};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::{ObjectMeta, PropagationPolicy};
+use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
 /// The annotation with the time that a job was due.
@@ -26,7 +27,7 @@ struct Steps<'a> {
 /// The next steps. The status is written before a job starts, and names it afterwards.
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let cron = view.cron.as_ref();
-    let Some(spec) = &cron.spec else { return Plan::nothing() };
+    let Some(spec) = cron.spec.given() else { return Plan::nothing() };
     let status = cron.status.clone().unwrap_or_default();
     let mut steps = Steps { cron, spec, jobs: &view.jobs, status, actions: Vec::new() };
     steps.note_jobs();
@@ -57,7 +58,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
 
 /// The time for which a job is started now.
 pub(super) fn due(view: &View, now: Timestamp) -> Option<Timestamp> {
-    let (cron, spec) = (view.cron.as_ref(), view.cron.spec.as_ref()?);
+    let (cron, spec) = (view.cron.as_ref(), view.cron.spec.given()?);
     let status = cron.status.clone().unwrap_or_default();
     let served =
         status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref()).map(|time| time.0);

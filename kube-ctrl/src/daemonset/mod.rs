@@ -20,6 +20,7 @@ use crate::{Result, revisions};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet};
 use k8s_openapi::api::core::v1::Node;
+use kube_ctrl_informer::Field;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,7 +118,7 @@ impl Reconcile for DaemonSetController {
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let Some(set) = self.sets.get(key) else { return Ok(None) };
-        let Some(spec) = &set.spec else { return Ok(None) };
+        let Some(spec) = set.spec.given() else { return Ok(None) };
         let pods = Claim::of(&self.informers, set.as_ref(), &self.pods, |_| true).await?;
         let revisions = Claim::of(&self.informers, set.as_ref(), &self.revisions, |_| true).await?;
         let collisions = set.status.as_ref().and_then(|status| status.collision_count);

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 use kube::core::{Expression, SelectorExt};
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 
 /// What a node is to a set.
@@ -30,7 +31,7 @@ pub(super) struct Fit {
 
 impl Fit {
     pub(super) fn of(set: &DaemonSet) -> Self {
-        let pod = set.spec.as_ref().and_then(|spec| spec.template.spec.clone()).unwrap_or_default();
+        let pod = set.spec.given().and_then(|spec| spec.template.spec.clone()).unwrap_or_default();
         Self { tolerations: tolerations(&pod), pod }
     }
 

@@ -7,6 +7,7 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{
     self as core, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Toleration,
 };
+use kube_ctrl_informer::Field;
 
 /// What nodes in trouble are tainted with, and the effect.
 const TROUBLES: [(&str, &str); 6] = [
@@ -56,7 +57,7 @@ fn only(node: &str) -> NodeSelector {
 
 /// A pod of the set for a node.
 pub(super) fn make(set: &DaemonSet, version: &str, node: &str) -> core::Pod {
-    let mut pod = pod_from_template(set, set.spec.as_ref().map(|spec| &spec.template));
+    let mut pod = pod_from_template(set, set.spec.given().map(|spec| &spec.template));
     let labels = pod.metadata.labels.get_or_insert_default();
     labels.insert(VERSION.into(), version.into());
     if let Some(generation) = set.metadata.annotations.as_ref().and_then(|known| known.get(GENERATION)) {

@@ -7,12 +7,13 @@ use crate::runner::{Action, Plan};
 use crate::{Error, Result, pods, revisions};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetStatus};
+use kube_ctrl_informer::Field;
 
 /// The status update that is due, and when to look again for pods that become available with time.
 pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let leaving = set.metadata.deletion_timestamp.is_some();
-    let Some(spec) = set.spec.as_ref().filter(|_| !leaving) else { return Plan::nothing() };
+    let Some(spec) = set.spec.given().filter(|_| !leaving) else { return Plan::nothing() };
     if let Err(Error::AlreadyExists(_)) = outcome {
         let collisions = set.status.as_ref().and_then(|status| status.collision_count);
         let collision = revisions::collision(set, view.namesake.as_ref(), &spec.template, collisions);

@@ -6,6 +6,7 @@ use crate::runner::{Action, Object};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet};
 use k8s_openapi::api::core::v1::Node;
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -58,7 +59,7 @@ fn owned<K>(owned: Vec<Arc<K>>) -> Claim<K> {
 
 fn view(strategy: Value, pods: Vec<Arc<Pod>>) -> View {
     let set = set(json!({"updateStrategy": strategy}), json!({}));
-    let template = serde_json::to_value(&set.spec.as_ref().unwrap().template).unwrap();
+    let template = serde_json::to_value(&set.spec.given().unwrap().template).unwrap();
     let revision: ControllerRevision = serde_json::from_value(json!({
         "metadata": {"name": "log-new", "labels": {"controller-revision-hash": "new"}},
         "data": {"spec": {"template": template}}, "revision": 2,

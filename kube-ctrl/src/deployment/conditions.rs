@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube_ctrl_informer::Field;
 
 pub(super) const PROGRESSING: &str = "Progressing";
 pub(super) const AVAILABLE: &str = "Available";
@@ -20,8 +21,8 @@ pub(super) fn new(
     now: Timestamp,
 ) -> DeploymentCondition {
     DeploymentCondition {
-        type_: type_.into(),
-        status: status.into(),
+        type_: Field::of(type_.to_owned()),
+        status: Field::of(status.to_owned()),
         reason: Some(reason.into()),
         message: Some(message),
         last_update_time: Some(Time(now)),
@@ -31,12 +32,13 @@ pub(super) fn new(
 
 /// The condition of a type.
 pub(super) fn get<'a>(status: &'a DeploymentStatus, type_: &str) -> Option<&'a DeploymentCondition> {
-    status.conditions.iter().flatten().find(|condition| condition.type_ == type_)
+    status.conditions.iter().flatten().find(|condition| condition.type_.is(type_))
 }
 
 /// Sets a condition, unless it says what the known one says; a status that stays keeps its transition time.
 pub(super) fn set(status: &mut DeploymentStatus, mut condition: DeploymentCondition) {
-    if let Some(known) = get(status, &condition.type_) {
+    let type_ = condition.type_.clone().value();
+    if let Some(known) = get(status, &type_) {
         if known.status == condition.status && known.reason == condition.reason {
             return;
         }
@@ -44,13 +46,13 @@ pub(super) fn set(status: &mut DeploymentStatus, mut condition: DeploymentCondit
             condition.last_transition_time = known.last_transition_time.clone();
         }
     }
-    remove(status, &condition.type_);
+    remove(status, &type_);
     status.conditions.get_or_insert_default().push(condition);
 }
 
 /// Removes the condition of a type.
 pub(super) fn remove(status: &mut DeploymentStatus, type_: &str) {
     let left: Vec<_> =
-        status.conditions.take().into_iter().flatten().filter(|known| known.type_ != type_).collect();
+        status.conditions.take().into_iter().flatten().filter(|known| !known.type_.is(type_)).collect();
     status.conditions = Some(left).filter(|left| !left.is_empty());
 }

@@ -19,6 +19,7 @@ use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring, c
 use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
+use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
 pub(crate) use template::{hash as template_hash, is_same};
@@ -95,7 +96,7 @@ impl Reconcile for DeploymentController {
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let Some(deployment) = self.deployments.get(key) else { return Ok(None) };
-        let Some(spec) = &deployment.spec else { return Ok(None) };
+        let Some(spec) = deployment.spec.given() else { return Ok(None) };
         let claim = Claim::of(&self.informers, deployment.as_ref(), &self.sets, |_| true).await?;
         let is_there = claim.members().iter().any(|set| template::is_made_from(set, &spec.template));
         let name = || Key::new(&key.namespace, template::set_name(&deployment));

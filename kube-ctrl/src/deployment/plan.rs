@@ -11,12 +11,13 @@ use k8s_openapi::api::apps::v1::{
     Deployment, DeploymentCondition, DeploymentSpec, DeploymentStatus, ReplicaSet, ReplicaSetSpec,
 };
 use kube::api::ObjectMeta;
+use kube_ctrl_informer::Field;
 use serde_json::json;
 
 /// The next steps. Each plan does what can be decided from what is there; the changes it makes bring the next one.
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let deployment = view.deployment.as_ref();
-    let Some(spec) = &deployment.spec else { return Plan::nothing() };
+    let Some(spec) = deployment.spec.given() else { return Plan::nothing() };
     if !claim::says_something(&spec.selector) {
         let message = "This deployment is selecting all pods. A non-empty selector is required.";
         return Plan::of(vec![Note::warning(deployment, "SelectingAll", message).into()]);
@@ -84,9 +85,8 @@ fn first_steps(view: &View, sets: &mut Sets<'_>, now: Timestamp) -> Option<Vec<A
     let (name, revision) = (newest.metadata.name.clone().unwrap_or_default(), sets.next_revision());
     sets.change(&name, |set| {
         history::note_revision(set, deployment, revision);
-        if let Some(set_spec) = &mut set.spec
-            && set_spec.min_ready_seconds.unwrap_or(0) != spec.min_ready_seconds.unwrap_or(0)
-        {
+        let set_spec = set.spec.given_mut();
+        if set_spec.min_ready_seconds.unwrap_or(0) != spec.min_ready_seconds.unwrap_or(0) {
             set_spec.min_ready_seconds = spec.min_ready_seconds;
         }
     });
@@ -140,7 +140,7 @@ fn new_set(sets: &Sets<'_>) -> (ReplicaSet, i32) {
         selector: template::labelled_selector(&spec.selector, &hash),
         template: Some(template),
     };
-    let mut set = ReplicaSet { metadata, spec: Some(set_spec), status: None };
+    let mut set = ReplicaSet { metadata, spec: Field::of(set_spec), status: None };
     history::note_revision(&mut set, deployment, sets.next_revision());
     history::note_size(&mut set, sets.bounds);
     (set, size)
@@ -260,7 +260,7 @@ fn collision(view: &View) -> Plan {
         return Plan::nothing();
     };
     let ours = view.claim.members().iter().any(|set| set.metadata.uid == namesake.metadata.uid);
-    let wanted = deployment.spec.as_ref().map(|spec| &spec.template);
+    let wanted = deployment.spec.given().map(|spec| &spec.template);
     let same = wanted.is_some_and(|wanted| template::is_made_from(namesake, wanted));
     if ours && same {
         return Plan::nothing();

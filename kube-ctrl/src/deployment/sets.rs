@@ -3,6 +3,7 @@
 use super::{View, history, strategy::Bounds, template};
 use crate::runner::{Action, Note, Severity, reference};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
+use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
 /// A deployment's sets, with the changes planned so far. Sets are written once at the end, however often a plan
@@ -24,7 +25,7 @@ struct Planned {
 
 /// The size a set has or will have.
 pub(super) fn size(set: &ReplicaSet) -> i32 {
-    set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)
+    set.spec.given().and_then(|spec| spec.replicas).unwrap_or(1)
 }
 
 /// The available replicas a set reports.
@@ -97,7 +98,7 @@ impl<'a> Sets<'a> {
     pub(super) fn scale(&mut self, name: &str, to: i32) {
         let bounds = self.bounds;
         self.change(name, |set| {
-            set.spec.get_or_insert_default().replicas = Some(to.max(0));
+            set.spec.given_mut().replicas = Some(to.max(0));
             history::note_size(set, bounds);
         });
     }

@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::{
     Deployment, DeploymentCondition, DeploymentStatus, ReplicaSet, ReplicaSetCondition,
 };
+use kube_ctrl_informer::Field;
 use std::time::Duration;
 
 /// The counts, and whether the deployment is available.
@@ -75,7 +76,7 @@ fn progress(sets: &Sets<'_>, status: &mut DeploymentStatus, deadline: i32, now: 
     } else if has_progressed(sets.deployment.status.as_ref(), status) {
         let mut condition = says("True", "ReplicaSetUpdated", "is progressing.");
         // Progress is told by the update time, so the condition is replaced even if it says the same.
-        if let Some(known) = current.filter(|known| known.status == "True") {
+        if let Some(known) = current.filter(|known| known.status.is("True")) {
             condition.last_transition_time = known.last_transition_time;
         }
         conditions::remove(status, PROGRESSING);
@@ -87,7 +88,7 @@ fn progress(sets: &Sets<'_>, status: &mut DeploymentStatus, deadline: i32, now: 
 
 /// Whether the rollout described by a status is over.
 pub(super) fn is_complete(deployment: &Deployment, status: &DeploymentStatus) -> bool {
-    let wanted = deployment.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
+    let wanted = deployment.spec.given().and_then(|spec| spec.replicas).unwrap_or(1);
     let counts = [status.replicas, status.updated_replicas, status.available_replicas];
     counts.iter().all(|count| count.unwrap_or(0) == wanted)
         && status.observed_generation.unwrap_or(0) >= deployment.metadata.generation.unwrap_or(0)
@@ -137,7 +138,7 @@ pub(super) fn next_check(
 fn failure(sets: &Sets<'_>) -> Option<DeploymentCondition> {
     let of = |set: &ReplicaSet| -> Option<ReplicaSetCondition> {
         let mut known = set.status.as_ref()?.conditions.iter().flatten();
-        known.find(|condition| condition.type_ == REPLICA_FAILURE).cloned()
+        known.find(|condition| condition.type_.is(REPLICA_FAILURE)).cloned()
     };
     let found = sets.newest().and_then(of).or_else(|| sets.all().find_map(of))?;
     Some(DeploymentCondition {

@@ -3,6 +3,7 @@
 use crate::portion::portion;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube_ctrl_informer::Field;
 
 /// The numbers a deployment's strategy comes down to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,5 +51,5 @@ pub(super) fn is_rolling(spec: &DeploymentSpec) -> bool {
 
 /// The seconds without progress after which a rollout has failed; none if that never happens.
 pub(super) fn progress_deadline(deployment: &Deployment) -> Option<i32> {
-    deployment.spec.as_ref()?.progress_deadline_seconds.filter(|seconds| *seconds != i32::MAX)
+    deployment.spec.given()?.progress_deadline_seconds.filter(|seconds| *seconds != i32::MAX)
 }

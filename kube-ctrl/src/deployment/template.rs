@@ -4,6 +4,7 @@ use crate::zeros::without_zeros;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube_ctrl_informer::Field;
 
 /// The label that tells the pods of one set from those of its siblings.
 pub(super) const HASH_LABEL: &str = "pod-template-hash";
@@ -28,7 +29,7 @@ fn spec_hash(deployment: &Deployment, spec: &DeploymentSpec) -> String {
 
 /// The hash of a deployment's current template.
 pub(super) fn current_hash(deployment: &Deployment) -> String {
-    deployment.spec.as_ref().map(|spec| spec_hash(deployment, spec)).unwrap_or_default()
+    deployment.spec.given().map(|spec| spec_hash(deployment, spec)).unwrap_or_default()
 }
 
 /// The name of the set for a deployment's current template.
@@ -82,6 +83,6 @@ fn plain(template: &PodTemplateSpec) -> PodTemplateSpec {
 
 /// Whether a set was made from a template.
 pub(super) fn is_made_from(set: &ReplicaSet, wanted: &PodTemplateSpec) -> bool {
-    let theirs = set.spec.as_ref().and_then(|spec| spec.template.as_ref());
+    let theirs = set.spec.given().and_then(|spec| spec.template.as_ref());
     theirs.is_some_and(|theirs| is_same(theirs, wanted))
 }

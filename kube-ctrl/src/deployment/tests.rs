@@ -6,6 +6,7 @@ use crate::claim::Claim;
 use crate::runner::{Action, Object};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
+use kube_ctrl_informer::Field;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ fn deployment(spec: DeploymentSpec) -> Deployment {
         "metadata": {"name": "web", "namespace": "ns", "uid": "d", "generation": 1, "resourceVersion": "1"},
     }))
     .unwrap();
-    deployment.spec = Some(spec);
+    deployment.spec = Field::of(spec);
     deployment
 }
 
@@ -88,17 +89,14 @@ fn a_new_deployment_gets_its_set() {
     let view = view(deployment(spec(3, json!("25%"), json!("25%"))), vec![]);
     let plan = plan(&view, now());
     let Some(Action::Create(Object::ReplicaSet(set), _)) = plan.actions.first() else { panic!("{plan:?}") };
-    assert_eq!(set.spec.as_ref().unwrap().replicas, Some(3));
+    assert_eq!(set.spec.given().unwrap().replicas, Some(3));
     let annotations = set.metadata.annotations.as_ref().unwrap();
     assert_eq!(annotations["deployment.kubernetes.io/revision"], "1");
     assert_eq!(annotations["deployment.kubernetes.io/desired-replicas"], "3");
     assert_eq!(annotations["deployment.kubernetes.io/max-replicas"], "4");
     let hash = &set.metadata.labels.as_ref().unwrap()["pod-template-hash"];
     assert_eq!(set.metadata.name.as_ref().unwrap(), &format!("web-{hash}"));
-    assert_eq!(
-        set.spec.as_ref().unwrap().selector.match_labels.as_ref().unwrap()["pod-template-hash"],
-        *hash
-    );
+    assert_eq!(set.spec.given().unwrap().selector.match_labels.as_ref().unwrap()["pod-template-hash"], *hash);
 }
 
 #[test]
@@ -244,7 +242,7 @@ fn an_annotation_asks_once_for_an_earlier_revision() {
             panic!("{steps:?}")
         };
         let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "c", "image": image}]}});
-        assert_eq!((json!(after.spec.as_ref().unwrap().template), note.reason), (template, reason));
+        assert_eq!((json!(after.spec.given().unwrap().template), note.reason), (template, reason));
         assert_eq!(super::rollback::steps(after, &sets), None);
     }
 }

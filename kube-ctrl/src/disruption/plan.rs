@@ -8,6 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -122,11 +123,11 @@ fn status(
         if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
     PodDisruptionBudgetStatus {
         conditions: conditions(budget, budget.metadata.generation, (state, reason, ""), now),
-        current_healthy: current,
-        desired_healthy: healthy,
+        current_healthy: Field::of(current),
+        desired_healthy: Field::of(healthy),
         disrupted_pods: Some(evicted).filter(|evicted| !evicted.is_empty()),
-        disruptions_allowed: allowed,
-        expected_pods: expected,
+        disruptions_allowed: Field::of(allowed),
+        expected_pods: Field::of(expected),
         observed_generation: budget.metadata.generation,
     }
 }
@@ -135,7 +136,7 @@ fn status(
 fn unknown(budget: &PodDisruptionBudget, why: &str, now: Timestamp) -> PodDisruptionBudgetStatus {
     let old = budget.status.clone().unwrap_or_default();
     let conditions = conditions(budget, old.observed_generation, ("False", "SyncFailed", why), now);
-    PodDisruptionBudgetStatus { disruptions_allowed: 0, conditions, ..old }
+    PodDisruptionBudgetStatus { disruptions_allowed: Field::of(0), conditions, ..old }
 }
 
 fn conditions(

@@ -6,6 +6,7 @@ use crate::scales::{NoScale, Scales};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::ReplicationController;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -85,7 +86,7 @@ impl Owners {
                 Ok(found(&self.controllers, namespace, owner, |known| known.spec.as_ref()?.replicas))
             }
             ("apps", "StatefulSet") => {
-                Ok(found(&self.stateful, namespace, owner, |known| known.spec.as_ref()?.replicas))
+                Ok(found(&self.stateful, namespace, owner, |known| known.spec.given()?.replicas))
             }
             ("apps", "ReplicaSet") => Ok(self.set(namespace, owner)),
             _ => self.ask(namespace, owner).await,
@@ -94,10 +95,10 @@ impl Owners {
 
     /// A set of a deployment has the size of the deployment, which it shares with its siblings.
     fn set(&self, namespace: &str, owner: &OwnerReference) -> Option<Owned> {
-        let set = found(&self.sets, namespace, owner, |known| known.spec.as_ref()?.replicas)?;
+        let set = found(&self.sets, namespace, owner, |known| known.spec.given()?.replicas)?;
         let known = self.sets.get(&Key::new(namespace, &owner.name))?;
         match controller_of(known.as_ref()).filter(|owner| owner.kind == "Deployment") {
-            Some(owner) => found(&self.deployments, namespace, owner, |known| known.spec.as_ref()?.replicas),
+            Some(owner) => found(&self.deployments, namespace, owner, |known| known.spec.given()?.replicas),
             None => Some(set),
         }
     }

@@ -4,6 +4,7 @@ use crate::pods::Pod;
 use crate::runner::Action;
 use jiff::Timestamp;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +46,7 @@ fn the_budget_is_what_is_healthy_beyond_what_is_needed() {
             status.current_healthy,
             status.disruptions_allowed,
         ];
-        assert_eq!(told, expected, "{spec}");
+        assert_eq!(told.map(Field::value), expected, "{spec}");
         let reason = if expected[3] > 0 { "SufficientPods" } else { "InsufficientPods" };
         assert_eq!(status.conditions.unwrap()[0].reason, reason);
     };
@@ -67,7 +68,7 @@ fn an_eviction_counts_until_the_pod_is_gone_or_two_minutes_have_passed() {
     let Action::Event(note) = &plan.actions[0] else { panic!("{plan:?}") };
     assert_eq!((note.reason, note.about.name.as_deref()), ("NotDeleted", Some("b")));
     let status = told(&budget, &pods, Ok(Scale::default()));
-    assert_eq!((status.current_healthy, status.disruptions_allowed), (1, 0));
+    assert_eq!((status.current_healthy.value(), status.disruptions_allowed.value()), (1, 0));
     assert_eq!(status.disrupted_pods.unwrap().into_keys().collect::<Vec<_>>(), ["a"]);
 }
 
@@ -75,7 +76,7 @@ fn an_eviction_counts_until_the_pod_is_gone_or_two_minutes_have_passed() {
 fn where_nobody_knows_nothing_may_go() {
     let budget = budget(json!({"maxUnavailable": 1}), json!({"disruptionsAllowed": 2}));
     let status = told(&budget, &[pod("a", true)], Err("no".into()));
-    assert_eq!(status.disruptions_allowed, 0);
+    assert_eq!(status.disruptions_allowed.value(), 0);
     assert_eq!(status.conditions.unwrap()[0].reason, "SyncFailed");
 }
 

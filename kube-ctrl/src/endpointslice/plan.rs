@@ -7,6 +7,7 @@ use crate::runner::{Action, Announce, Delete, Object, Plan, Target, controller_r
 use k8s_openapi::api::core::v1::{ObjectReference, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use kube::api::ObjectMeta;
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -34,7 +35,8 @@ pub(super) fn plan(view: &View) -> Plan {
         let slices =
             known.iter().filter(|slice| slice.address_type == address_type).map(|slice| (*slice).clone());
         let slices: Vec<Arc<EndpointSlice>> = slices.collect();
-        let had = slices.iter().flat_map(|slice| &slice.endpoints).any(|endpoint| endpoint.hints.is_some());
+        let had =
+            slices.iter().flat_map(|slice| slice.endpoints.items()).any(|endpoint| endpoint.hints.is_some());
         let mut groups = groups(view, address_type);
         let endpoints = groups.iter_mut().flat_map(|group| group.endpoints.values_mut()).collect();
         let news = hints::give(view, address_type, had, endpoints);
@@ -116,14 +118,15 @@ fn fill(
 ) -> usize {
     let mut filled: Vec<(Arc<EndpointSlice>, Vec<Endpoint>)> = Vec::new();
     for slice in slices {
-        let stay = slice.endpoints.iter().filter_map(|endpoint| group.endpoints.remove(&identity(endpoint)));
+        let stay =
+            slice.endpoints.items().iter().filter_map(|endpoint| group.endpoints.remove(&identity(endpoint)));
         filled.push((slice.clone(), stay.collect()));
     }
     let mut fresh: Vec<Endpoint> = group.endpoints.into_values().collect();
     // Slices that must be written anyway take the new endpoints first.
-    filled.sort_by_key(|(slice, endpoints)| slice.endpoints == *endpoints);
+    filled.sort_by_key(|(slice, endpoints)| slice.endpoints.items() == *endpoints);
     for (slice, endpoints) in &mut filled {
-        let written = slice.endpoints != *endpoints;
+        let written = slice.endpoints.items() != *endpoints;
         let room = view.capacity.saturating_sub(endpoints.len());
         // One that is right already is only touched if it can take all that is left.
         if !fresh.is_empty() && (written || fresh.len() <= room) {
@@ -236,7 +239,12 @@ fn create(view: &View, address_type: &str, endpoints: Vec<Endpoint>, ports: Vec<
         owner_references: Some(vec![controller_reference(service)]),
         ..ObjectMeta::default()
     };
-    let slice = EndpointSlice { metadata, address_type: address_type.into(), endpoints, ports: Some(ports) };
+    let slice = EndpointSlice {
+        metadata,
+        address_type: address_type.into(),
+        endpoints: Field::of(endpoints),
+        ports: Some(ports),
+    };
     Action::Create(slice.into(), None)
 }
 
@@ -254,8 +262,9 @@ fn update(
     ports: Vec<EndpointPort>,
 ) -> Option<Action> {
     let labels = Some(labels(&view.service));
-    let right = slice.endpoints == endpoints && has_ports(slice, &ports) && slice.metadata.labels == labels;
-    let mut updated = EndpointSlice { endpoints, ports: Some(ports), ..slice.clone() };
+    let right =
+        slice.endpoints.items() == endpoints && has_ports(slice, &ports) && slice.metadata.labels == labels;
+    let mut updated = EndpointSlice { endpoints: Field::of(endpoints), ports: Some(ports), ..slice.clone() };
     updated.metadata.labels = labels;
     (!right).then(|| Action::Update(updated.into()))
 }

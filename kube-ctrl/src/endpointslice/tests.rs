@@ -4,6 +4,7 @@ use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,7 +77,7 @@ fn conditions_tell_ready_serving_and_terminating() {
     let check = |ready, deleting, publish: bool, expected: [bool; 3]| {
         let service = service(json!({"publishNotReadyAddresses": publish}));
         let slice = created(&writes(&view(service, vec![pod(1, 8080, ready, deleting)], vec![]))).remove(0);
-        let conditions = slice.endpoints[0].conditions.clone().unwrap();
+        let conditions = slice.endpoints.items()[0].conditions.clone().unwrap();
         let found = [conditions.ready, conditions.serving, conditions.terminating];
         assert_eq!(found, expected.map(Some), "{ready} {deleting} {publish}");
     };
@@ -95,7 +96,7 @@ fn a_slice_says_where_its_endpoints_are() {
     assert_eq!(labels["kubernetes.io/service-name"], "web");
     assert_eq!(labels["endpointslice.kubernetes.io/managed-by"], "endpointslice-controller.k8s.io");
     assert_eq!(labels["team"], "x");
-    let endpoint = &slice.endpoints[0];
+    let endpoint = &slice.endpoints.items()[0];
     assert_eq!((endpoint.node_name.as_deref(), endpoint.zone.as_deref()), (Some("n1"), Some("z1")));
     assert_eq!(endpoint.addresses, ["10.1.0.2"]);
     assert_eq!(endpoint.target_ref.as_ref().unwrap().name.as_deref(), Some("p0001"));
@@ -106,7 +107,7 @@ fn a_slice_says_where_its_endpoints_are() {
 fn slices_hold_at_most_a_hundred_and_change_as_little_as_possible() {
     let pods: Vec<Arc<Pod>> = (0..250).map(|number| pod(number, 8080, true, false)).collect();
     let first = created(&writes(&view(service(json!({})), pods.clone(), vec![])));
-    let mut sizes: Vec<usize> = first.iter().map(|slice| slice.endpoints.len()).collect();
+    let mut sizes: Vec<usize> = first.iter().map(|slice| slice.endpoints.items().len()).collect();
     sizes.sort_unstable();
     assert_eq!(sizes, [50, 100, 100]);
 
@@ -122,7 +123,7 @@ fn slices_hold_at_most_a_hundred_and_change_as_little_as_possible() {
     more.push(pod(250, 8080, true, false));
     let one = writes(&view(service(json!({})), more, slices));
     let [Action::Update(Object::EndpointSlice(grown))] = one.as_slice() else { panic!("{one:?}") };
-    assert_eq!(grown.endpoints.len(), 51, "one pod more goes where there is room");
+    assert_eq!(grown.endpoints.items().len(), 51, "one pod more goes where there is room");
 }
 
 #[test]
@@ -130,7 +131,7 @@ fn pods_with_other_port_numbers_get_slices_of_their_own() {
     let pods = vec![pod(1, 8080, true, false), pod(2, 9090, true, false), pod(3, 8080, true, false)];
     let mut found: Vec<(i32, usize)> = created(&writes(&view(service(json!({})), pods, vec![])))
         .iter()
-        .map(|slice| (slice.ports.as_ref().unwrap()[0].port.unwrap(), slice.endpoints.len()))
+        .map(|slice| (slice.ports.as_ref().unwrap()[0].port.unwrap(), slice.endpoints.items().len()))
         .collect();
     found.sort_unstable();
     assert_eq!(found, [(8080, 2), (9090, 1)]);
@@ -141,16 +142,16 @@ fn the_last_endpoint_leaves_an_empty_slice() {
     let slices = stored(created(&writes(&view(service(json!({})), vec![pod(1, 8080, true, false)], vec![]))));
     let left = writes(&view(service(json!({})), vec![], slices));
     let [Action::Update(Object::EndpointSlice(slice))] = left.as_slice() else { panic!("{left:?}") };
-    assert!(slice.endpoints.is_empty());
+    assert!(slice.endpoints.items().is_empty());
     let empty = || vec![Arc::new(slice.as_ref().clone())];
     assert_eq!(writes(&view(service(json!({})), vec![], empty())), []);
     let back = writes(&view(service(json!({})), vec![pod(1, 8080, true, false)], empty()));
     let [Action::Update(Object::EndpointSlice(slice))] = back.as_slice() else { panic!("{back:?}") };
-    assert_eq!((slice.metadata.name.as_deref(), slice.endpoints.len()), (Some("web-0"), 1));
+    assert_eq!((slice.metadata.name.as_deref(), slice.endpoints.items().len()), (Some("web-0"), 1));
 }
 
 fn hints(slices: &[EndpointSlice]) -> Vec<Value> {
-    slices.iter().flat_map(|slice| &slice.endpoints).map(|endpoint| json!(endpoint.hints)).collect()
+    slices.iter().flat_map(|slice| slice.endpoints.items()).map(|endpoint| json!(endpoint.hints)).collect()
 }
 
 #[test]
@@ -209,9 +210,9 @@ fn each_family_has_slices_of_its_own_up_to_their_capacity() {
         View { capacity: 2, ..view(service(json!({"ipFamilies": ["IPv6", "IPv4"]})), pods.clone(), vec![]) };
     let slices = created(&writes(&both));
     let sizes: Vec<_> =
-        slices.iter().map(|slice| (slice.address_type.as_str(), slice.endpoints.len())).collect();
+        slices.iter().map(|slice| (slice.address_type.as_str(), slice.endpoints.items().len())).collect();
     assert_eq!(sizes, [("IPv6", 1), ("IPv4", 2), ("IPv4", 1)]);
-    assert_eq!(slices[0].endpoints[0].addresses, ["fd00::1"]);
+    assert_eq!(slices[0].endpoints.items()[0].addresses, ["fd00::1"]);
     let single = writes(&view(service(json!({})), pods, stored(slices)));
     assert!(matches!(&single[..], [Action::Delete(slice)] if slice.target.key.name == "web-0"), "{single:?}");
 }

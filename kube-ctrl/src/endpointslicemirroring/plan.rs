@@ -6,6 +6,7 @@ use crate::runner::{Action, Delete, Note, Plan, Severity, Target, controller_ref
 use k8s_openapi::api::core::v1::{EndpointAddress, EndpointSubset, Endpoints};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use kube::api::ObjectMeta;
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -130,8 +131,12 @@ fn write(view: &View, wanted: Wanted, slice: Option<&EndpointSlice>) -> Option<A
         ..named
     };
     let Wanted { address_type, ports, endpoints } = wanted;
-    let new =
-        EndpointSlice { metadata, address_type: address_type.to_owned(), endpoints, ports: Some(ports) };
+    let new = EndpointSlice {
+        metadata,
+        address_type: address_type.to_owned(),
+        endpoints: Field::of(endpoints),
+        ports: Some(ports),
+    };
     match slice {
         None => Some(Action::Create(new.into(), None)),
         Some(slice) if *slice == new => None,

@@ -1,6 +1,7 @@
 use super::plan::plan;
 use super::*;
 use crate::runner::{Action, Object};
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 
 fn endpoints(subsets: Value) -> Option<Arc<Endpoints>> {
@@ -40,7 +41,7 @@ fn each_kind_of_address_gets_a_slice_once() {
         let ready = |e: &k8s_openapi::api::discovery::v1::Endpoint| {
             (e.addresses[0].clone(), e.conditions.as_ref().unwrap().ready.unwrap())
         };
-        (slice.address_type.clone(), slice.endpoints.iter().map(ready).collect::<Vec<_>>())
+        (slice.address_type.clone(), slice.endpoints.items().iter().map(ready).collect::<Vec<_>>())
     });
     let expected = [
         ("IPv4".to_owned(), vec![("10.0.0.1".to_owned(), true), ("10.0.0.2".to_owned(), false)]),
@@ -93,5 +94,5 @@ fn addresses_beyond_the_capacity_are_left_out_and_counted() {
     let (slices, words) =
         writes(&View { endpoints: endpoints(json!([{"addresses": addresses}])), slices: Vec::new() });
     let said = "A max of 2 addresses can be mirrored to EndpointSlices per Endpoints subset. 3 addresses were skipped";
-    assert_eq!((slices[0].endpoints.len(), words), (2, vec![said.to_owned()]));
+    assert_eq!((slices[0].endpoints.items().len(), words), (2, vec![said.to_owned()]));
 }

@@ -3,6 +3,7 @@
 use super::{View, plan};
 use crate::metrics::Tally;
 use crate::runner::{Action, Look};
+use kube_ctrl_informer::Field;
 use std::cmp::Ordering;
 use std::time::Duration;
 
@@ -48,7 +49,7 @@ fn rescaled(view: &View, look: &Look<'_>) -> &'static str {
 
 /// Whose fault it is if something went wrong.
 fn error(view: &View, look: &Look<'_>) -> &'static str {
-    let version = view.scaler.spec.as_ref().and_then(|spec| spec.scale_target_ref.api_version.as_deref());
+    let version = view.scaler.spec.given().and_then(|spec| spec.scale_target_ref.api_version.as_deref());
     if version.is_some_and(|version| version.matches('/').count() > 1) {
         return "spec";
     }
@@ -62,7 +63,7 @@ fn computations(view: &View) -> Vec<Tally> {
         "horizontal_pod_autoscaler_controller_metric_computation_duration_seconds",
     ];
     let current = view.scaler.status.as_ref().and_then(|status| status.current_replicas).unwrap_or(0);
-    let metrics = view.scaler.spec.iter().flat_map(|spec| spec.metrics.iter().flatten());
+    let metrics = view.scaler.spec.given().into_iter().flat_map(|spec| spec.metrics.iter().flatten());
     let computed = metrics.zip(&view.proposals).zip(&view.took);
     let tallies = computed.flat_map(|((metric, proposal), took)| {
         let (action, error) = match proposal {

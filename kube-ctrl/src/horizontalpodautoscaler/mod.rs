@@ -28,6 +28,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use kube::api::ApiResource;
 use kube::core::{Selector, SelectorExt};
+use kube_ctrl_informer::Field;
 use limits::Memory;
 use parking_lot::Mutex;
 use proposal::{Proposed, Refusal};
@@ -222,7 +223,7 @@ impl Reconcile for HorizontalPodAutoscalerController {
             self.known.lock().remove(key);
             return Ok(None);
         };
-        let Some(spec) = &scaler.spec else { return Ok(None) };
+        let Some(spec) = scaler.spec.given() else { return Ok(None) };
         let target = self.target(&key.namespace, spec).await;
         let (mut proposals, mut took, mut memory) = (Vec::new(), Vec::new(), Memory::default());
         if let Ok(target) = &target {

@@ -10,6 +10,7 @@ use k8s_openapi::api::autoscaling::v2::{
     HorizontalPodAutoscalerStatus,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube_ctrl_informer::Field;
 use serde_json::json;
 
 /// A status that is being written.
@@ -31,6 +32,7 @@ impl Draft {
             reason: Some(reason.into()),
             message: Some(message.into()),
             last_transition_time: since,
+            ..Default::default()
         };
         match at.and_then(|at| all.get_mut(at)) {
             Some(known) => *known = condition,
@@ -42,7 +44,7 @@ impl Draft {
 /// The next steps.
 pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let scaler = view.scaler.as_ref();
-    let Some(spec) = &scaler.spec else { return Plan::nothing() };
+    let Some(spec) = scaler.spec.given() else { return Plan::nothing() };
     let mut draft = Draft { status: scaler.status.clone().unwrap_or_default(), now };
     let mut actions = Vec::new();
     match &view.target {

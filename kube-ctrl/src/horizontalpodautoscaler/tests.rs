@@ -11,6 +11,7 @@ use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAu
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::ApiResource;
 use kube::core::SelectorExt;
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -248,7 +249,7 @@ fn the_status_tells_what_was_done() {
 #[test]
 fn a_size_that_is_refused_is_told() {
     let scaler = Arc::new(HorizontalPodAutoscaler {
-        spec: Some(spec(json!({"minReplicas": 2}))),
+        spec: Field::of(spec(json!({"minReplicas": 2}))),
         ..Default::default()
     });
     let view = View {

@@ -5,6 +5,7 @@ use k8s_openapi::api::apps::v1::{ReplicaSet, ReplicaSetCondition, ReplicaSetStat
 use k8s_openapi::api::core::v1::{
     PodTemplateSpec, ReplicationController, ReplicationControllerCondition, ReplicationControllerStatus,
 };
+use kube_ctrl_informer::Field;
 
 /// What a set wants.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +30,7 @@ fn wanted(replicas: Option<i32>, ready: Option<i32>, template: Option<&PodTempla
 
 impl Replicating for ReplicaSet {
     fn wanted(&self) -> Option<Wanted<'_>> {
-        let spec = self.spec.as_ref()?;
+        let spec = self.spec.given()?;
         Some(wanted(spec.replicas, spec.min_ready_seconds, spec.template.as_ref()))
     }
 
@@ -51,8 +52,8 @@ impl Replicating for ReplicationController {
     fn conditions(&self) -> Vec<ReplicaSetCondition> {
         let known = self.status.iter().flat_map(|status| status.conditions.iter().flatten().cloned());
         let same = |known: ReplicationControllerCondition| ReplicaSetCondition {
-            type_: known.type_,
-            status: known.status,
+            type_: Field::of(known.type_),
+            status: Field::of(known.status),
             reason: known.reason,
             message: known.message,
             last_transition_time: known.last_transition_time,
@@ -62,8 +63,8 @@ impl Replicating for ReplicationController {
 
     fn with_status(&self, status: ReplicaSetStatus) -> Self {
         let same = |known: ReplicaSetCondition| ReplicationControllerCondition {
-            type_: known.type_,
-            status: known.status,
+            type_: known.type_.value(),
+            status: known.status.value(),
             reason: known.reason,
             message: known.message,
             last_transition_time: known.last_transition_time,

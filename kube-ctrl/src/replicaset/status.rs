@@ -8,6 +8,7 @@ use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ReplicaSetCondition, ReplicaSetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
 /// The pods that count as replicas.
@@ -73,14 +74,14 @@ fn conditions<S: Replicating>(
     now: Timestamp,
 ) -> Option<Vec<ReplicaSetCondition>> {
     let known = view.set.conditions();
-    let failing = known.iter().find(|condition| condition.type_ == "ReplicaFailure").cloned();
+    let failing = known.iter().find(|condition| condition.type_.is("ReplicaFailure")).cloned();
     let mut conditions: Vec<_> =
-        known.into_iter().filter(|condition| condition.type_ != "ReplicaFailure").collect();
+        known.into_iter().filter(|condition| !condition.type_.is("ReplicaFailure")).collect();
     match outcome {
         Err(Error::Conflict(_)) | Ok(()) => {}
         Err(error) => conditions.push(failing.unwrap_or_else(|| ReplicaSetCondition {
-            type_: "ReplicaFailure".into(),
-            status: "True".into(),
+            type_: Field::of("ReplicaFailure".to_owned()),
+            status: Field::of("True".to_owned()),
             reason: Some(if active < wanted.replicas { "FailedCreate" } else { "FailedDelete" }.into()),
             message: Some(error.to_string()),
             last_transition_time: Some(Time(now)),

@@ -5,6 +5,7 @@ use crate::runner::{Action, Object};
 use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ReplicaSet;
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -141,7 +142,7 @@ fn a_failure_is_told_in_a_condition() {
     let (set, _) = told(&view(3, 0, vec![]), Err(error));
     let condition = set.status.unwrap().conditions.unwrap().remove(0);
     assert_eq!(
-        (condition.type_.as_str(), condition.reason.as_deref()),
+        (condition.type_.given().unwrap().as_str(), condition.reason.as_deref()),
         ("ReplicaFailure", Some("FailedCreate"))
     );
     assert_eq!(condition.message.as_deref(), Some("quota"));

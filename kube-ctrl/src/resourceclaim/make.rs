@@ -7,6 +7,7 @@ use crate::runner::{Action, Announce, Note, Patch, Plan, Severity, Target, contr
 use k8s_openapi::api::core::v1::PodResourceClaim;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
 use kube::api::ObjectMeta;
+use kube_ctrl_informer::Field;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -60,7 +61,7 @@ fn made<'a>(view: &'a PodView, entry: &PodResourceClaim) -> Option<&'a str> {
 }
 
 fn make(pod: &Pod, entry: &PodResourceClaim, template: &ResourceClaimTemplate) -> Action {
-    let given = template.spec.metadata.clone().unwrap_or_default();
+    let given = template.spec.given().and_then(|spec| spec.metadata.clone()).unwrap_or_default();
     let mut annotations = given.annotations.unwrap_or_default();
     annotations.insert(ANNOTATION.to_owned(), entry.name.clone());
     let metadata = ObjectMeta {
@@ -71,7 +72,7 @@ fn make(pod: &Pod, entry: &PodResourceClaim, template: &ResourceClaimTemplate) -
         owner_references: Some(vec![controller_reference(pod)]),
         ..ObjectMeta::default()
     };
-    let claim = ResourceClaim { metadata, spec: template.spec.spec.clone(), status: None };
+    let claim = ResourceClaim { metadata, spec: template.spec.clone().value().spec, status: None };
     let announce = Announce {
         about: reference(pod),
         done: None,

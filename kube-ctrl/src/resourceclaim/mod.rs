@@ -16,6 +16,7 @@ use crate::runner::{Change, Informer, Informers, Key, Look, Plan, Reconcile, Wir
 use jiff::Timestamp;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
 use kube::api::Api;
+use kube_ctrl_informer::Field;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -151,7 +152,11 @@ impl Reconcile for PodClaimsController {
 
     fn count(&self, view: &PodView, look: &Look<'_>) -> Vec<Tally> {
         let status = if look.outcome.is_ok() { "success" } else { "failure" };
-        let is_admin = view.templates.values().any(|template| facts::has_admin_access(&template.spec.spec));
+        let is_admin = view
+            .templates
+            .values()
+            .filter_map(|template| template.spec.given()?.spec.given())
+            .any(facts::has_admin_access);
         let labels = [("status", status), ("admin_access", if is_admin { "true" } else { "false" })];
         let made = Tally::of("resourceclaim_controller_creates", labels, look.steps.created as f64);
         if look.steps.created > 0 { vec![made] } else { Vec::new() }

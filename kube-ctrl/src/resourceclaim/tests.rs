@@ -2,6 +2,7 @@ use super::{ClaimView, PodView, facts, make, release};
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimTemplate};
+use kube_ctrl_informer::Field;
 use serde_json::{Value, from_value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -63,7 +64,7 @@ fn a_claim_is_made_from_its_template() {
     assert_eq!(json!(metadata.labels), json!({"a": "b"}));
     let owner = json!([{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "u", "controller": true, "blockOwnerDeletion": true}]);
     assert_eq!(json!(metadata.owner_references), owner);
-    assert_eq!(made.spec, template().spec.spec);
+    assert_eq!(made.spec, template().spec.value().spec);
 }
 
 #[test]

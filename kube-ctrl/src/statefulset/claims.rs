@@ -8,6 +8,7 @@ use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::ObjectMeta;
+use kube_ctrl_informer::Field;
 
 /// The name of a pod's claim.
 pub(super) fn name(set: &StatefulSet, template: &PersistentVolumeClaim, ordinal: i32) -> String {
@@ -15,7 +16,7 @@ pub(super) fn name(set: &StatefulSet, template: &PersistentVolumeClaim, ordinal:
 }
 
 fn templates(set: &StatefulSet) -> impl Iterator<Item = &PersistentVolumeClaim> {
-    set.spec.iter().flat_map(|spec| spec.volume_claim_templates.iter().flatten())
+    set.spec.given().into_iter().flat_map(|spec| spec.volume_claim_templates.iter().flatten())
 }
 
 /// A pod's volumes: those of its claims, and those of its template that no claim takes the place of.
@@ -46,7 +47,7 @@ fn policy(spec: &StatefulSetSpec) -> (bool, bool) {
 }
 
 fn make(set: &StatefulSet, template: &PersistentVolumeClaim, ordinal: i32) -> PersistentVolumeClaim {
-    let spec = set.spec.as_ref();
+    let spec = set.spec.given();
     let selected = spec.and_then(|spec| spec.selector.match_labels.clone()).unwrap_or_default();
     let mut labels = template.metadata.labels.clone().unwrap_or_default();
     labels.extend(selected);
@@ -91,7 +92,7 @@ fn is<O: Kind>(owner: &OwnerReference, object: &O) -> bool {
 
 /// Whether a claim is still tied to an earlier pod of the same name, with which it will go.
 pub(super) fn is_stale(view: &View, ordinal: i32) -> bool {
-    let scaled = view.set.spec.as_ref().is_some_and(|spec| policy(spec).1);
+    let scaled = view.set.spec.given().is_some_and(|spec| policy(spec).1);
     let name_of_pod = member::name(&view.set, ordinal);
     let tied = |claim: &PersistentVolumeClaim| {
         let mut owners = claim.metadata.owner_references.iter().flatten();
@@ -110,7 +111,7 @@ pub(super) fn tie(view: &View, pod: &Pod, ordinal: i32) -> Vec<Action> {
 }
 
 fn tie_one(set: &StatefulSet, pod: &Pod, ordinal: i32, claim: &PersistentVolumeClaim) -> Vec<Action> {
-    let Some(spec) = &set.spec else { return Vec::new() };
+    let Some(spec) = set.spec.given() else { return Vec::new() };
     let known = claim.metadata.owner_references.clone().unwrap_or_default();
     let stale = |owner: &OwnerReference| {
         (is(owner, set) && Some(&owner.uid) != set.metadata.uid.as_ref())

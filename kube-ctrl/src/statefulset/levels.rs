@@ -3,10 +3,11 @@
 use super::{rollout, status};
 use crate::metrics::Tally;
 use k8s_openapi::api::apps::v1::StatefulSet;
+use kube_ctrl_informer::Field;
 
 /// How many pods of a set may be missing while it is updated, and how many are.
 pub(super) fn levels(set: &StatefulSet) -> Vec<Tally> {
-    let Some(spec) = &set.spec else { return Vec::new() };
+    let Some(spec) = set.spec.given() else { return Vec::new() };
     let wanted = usize::try_from(spec.replicas.unwrap_or(1)).unwrap_or(0);
     let strategy = spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
     let most = rollout::max_unavailable(strategy, wanted);

@@ -6,6 +6,7 @@ use crate::replicaset::pod_from_template;
 use crate::revisions::VERSION;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
 use k8s_openapi::api::core::v1::{self as core, PodTemplateSpec};
+use kube_ctrl_informer::Field;
 use std::ops::Range;
 
 /// At most so many pods are made in one plan.
@@ -60,7 +61,7 @@ pub(super) fn make(set: &StatefulSet, template: &PodTemplateSpec, version: &str,
     labels.insert(VERSION.into(), version.into());
     let spec = pod.spec.get_or_insert_default();
     spec.hostname = Some(name.clone());
-    spec.subdomain = set.spec.as_ref().and_then(|spec| spec.service_name.clone());
+    spec.subdomain = set.spec.given().and_then(|spec| spec.service_name.clone());
     spec.volumes = claims::volumes(set, ordinal, spec.volumes.take());
     pod.metadata.name = Some(name);
     pod

@@ -23,6 +23,7 @@ use crate::{Result, revisions};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet, StatefulSetSpec};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube_ctrl_informer::Field;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -105,7 +106,7 @@ impl Reconcile for StatefulSetController {
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
         let Some(set) = self.sets.get(key) else { return Ok(None) };
-        let Some(spec) = &set.spec else { return Ok(None) };
+        let Some(spec) = set.spec.given() else { return Ok(None) };
         let member = |pod: &Pod| member::ordinal(&set, pod).is_some();
         let pods = Claim::of(&self.informers, set.as_ref(), &self.pods, member).await?;
         let revisions = Claim::of(&self.informers, set.as_ref(), &self.revisions, |_| true).await?;

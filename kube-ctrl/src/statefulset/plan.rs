@@ -7,6 +7,7 @@ use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, Patch, Plan, Target};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSetSpec;
+use kube_ctrl_informer::Field;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let mut actions = view.pods.actions(set);
     actions.extend(view.revisions.actions(set));
-    let Some(spec) = set.spec.as_ref().filter(|_| set.metadata.deletion_timestamp.is_none()) else {
+    let Some(spec) = set.spec.given().filter(|_| set.metadata.deletion_timestamp.is_none()) else {
         return Plan::of(actions);
     };
     let steps = Steps::of(view, spec, now);

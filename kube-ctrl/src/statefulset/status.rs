@@ -7,6 +7,7 @@ use crate::runner::{Action, Plan};
 use crate::{Error, Result, revisions};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetStatus};
+use kube_ctrl_informer::Field;
 
 /// A count as statuses carry it.
 pub(super) fn size(count: usize) -> i32 {
@@ -16,7 +17,7 @@ pub(super) fn size(count: usize) -> i32 {
 /// The status update that is due, and when to look again for pods that become available with time.
 pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
-    let Some(spec) = &set.spec else { return Plan::nothing() };
+    let Some(spec) = set.spec.given() else { return Plan::nothing() };
     if let Err(Error::AlreadyExists(_)) = outcome {
         let collisions = set.status.as_ref().and_then(|status| status.collision_count);
         let collision = revisions::collision(set, view.namesake.as_ref(), &spec.template, collisions);

@@ -5,6 +5,7 @@ use crate::runner::{Action, Object};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -187,8 +188,8 @@ fn a_new_template_gets_a_revision_and_an_old_one_its_own_again() {
         _ => None,
     });
     let made = made.unwrap();
-    assert_eq!(made.revision, 3);
-    assert_eq!(made.data.as_ref().unwrap().0["spec"]["template"]["$patch"], "replace");
+    assert_eq!(made.revision.value(), 3);
+    assert_eq!(made.data.given().unwrap().0["spec"]["template"]["$patch"], "replace");
     view.set = Arc::new(set(json!({"template": template("old")})));
     let Action::Patch(patch) = &plan::plan(&view, now()).actions[0] else { panic!("{view:?}") };
     assert_eq!((patch.target.key.name.as_str(), &patch.body), ("old", &json!({"revision": 3})));

@@ -6,6 +6,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube_ctrl::cloud::{self, CloudConfig, CloudError, LocalBalancers, MemoryCloud, ServiceController};
 use kube_ctrl::{Config, ControllerManager};
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -86,7 +87,7 @@ async fn hand_written_endpoints_get_a_slice() {
         slices
     };
     cluster.until("a slice", || async { slices().await.len() == 1 }).await;
-    assert_eq!(slices().await[0].endpoints[0].addresses, ["10.244.0.9"]);
+    assert_eq!(slices().await[0].endpoints.items()[0].addresses, ["10.244.0.9"]);
     cluster.api::<Endpoints>().delete("db", &DeleteParams::default()).await.unwrap();
     cluster.until("none", || async { slices().await.is_empty() }).await;
 }

@@ -12,6 +12,7 @@ use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube_api::auth::AuthorizationMode;
 use kube_ctrl::runner::Key;
 use kube_ctrl::{Clock, Config, ControllerManager};
+use kube_ctrl_informer::Field;
 use kube_store::StoreExt;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -318,7 +319,7 @@ impl Cluster {
             .map(|set| {
                 let revision =
                     set.metadata.annotations.as_ref().unwrap()["deployment.kubernetes.io/revision"].clone();
-                (revision, set.spec.as_ref().unwrap().replicas.unwrap())
+                (revision, set.spec.given().unwrap().replicas.unwrap())
             })
             .collect();
         sizes.sort();

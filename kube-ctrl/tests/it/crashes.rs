@@ -9,12 +9,13 @@ use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet, Deployment, Stat
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube_ctrl_informer::Field;
 use serde_json::json;
 use std::time::Duration;
 
 async fn revisions(cluster: &Cluster) -> Vec<i64> {
     let mut numbers: Vec<i64> =
-        cluster.list::<ControllerRevision>().await.iter().map(|revision| revision.revision).collect();
+        cluster.list::<ControllerRevision>().await.iter().map(|revision| revision.revision.value()).collect();
     numbers.sort_unstable();
     numbers
 }
@@ -34,7 +35,7 @@ async fn a_stateful_set_survives() {
             cluster.until("one pod", || stateful::is_settled(&cluster, 1)).await;
             rest().await;
             let budget = cluster.list::<PodDisruptionBudget>().await.remove(0).status.unwrap_or_default();
-            format!("{:?} {:?} {}", stateful::images(&cluster).await, revisions(&cluster).await, budget.current_healthy)
+            format!("{:?} {:?} {}", stateful::images(&cluster).await, revisions(&cluster).await, budget.current_healthy.value())
         }
         .boxed()
     })

@@ -5,6 +5,7 @@ use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ReplicationController};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Patch, PatchParams};
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 
 on_both!(
@@ -69,7 +70,7 @@ async fn pods_come_in_order_and_are_updated_in_the_opposite_one(server: Server) 
     patch(&cluster, image("demo:1")).await;
     cluster.until("rolled back", || is_settled(&cluster, 3)).await;
     let revisions: Vec<ControllerRevision> = cluster.list().await;
-    let mut numbers: Vec<i64> = revisions.iter().map(|revision| revision.revision).collect();
+    let mut numbers: Vec<i64> = revisions.iter().map(|revision| revision.revision.value()).collect();
     numbers.sort_unstable();
     assert_eq!(numbers, [2, 3], "the first one is the newest again");
     patch(&cluster, json!({"spec": {"replicas": 1}})).await;
@@ -160,6 +161,7 @@ async fn a_budget_follows_the_pods_that_are_ready(server: Server) {
     let numbers = || async {
         let status = cluster.api::<PodDisruptionBudget>().get("db").await.unwrap().status.unwrap_or_default();
         [status.expected_pods, status.desired_healthy, status.current_healthy, status.disruptions_allowed]
+            .map(Field::value)
     };
     cluster.until("nothing may go", || async { numbers().await == [3, 2, 0, 0] }).await;
     cluster.run_pods();

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Node, PersistentVolumeCla
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams};
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -89,7 +90,7 @@ async fn one_malformed_object_of_each_kind_stops_nobody(server: Server) {
             let all = slices.list_metadata(&ListParams::default()).await.unwrap().items;
             let names = all.into_iter().filter_map(|slice| slice.metadata.name);
             let Some(name) = names.into_iter().find(|name| name.starts_with("web-")) else { return false };
-            slices.get(&name).await.unwrap().endpoints.len() == 2
+            slices.get(&name).await.unwrap().endpoints.items().len() == 2
         })
         .await;
     let nodes: Api<Node> = Api::all(cluster.client.clone());

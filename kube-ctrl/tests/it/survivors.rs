@@ -22,6 +22,7 @@ use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimTemplate};
 use k8s_openapi::api::storage::v1::{VolumeAttachment, VolumeAttributesClass};
 use kube::Resource;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, PropagationPolicy};
+use kube_ctrl_informer::Field;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::fmt::Debug;
@@ -191,7 +192,7 @@ async fn slices(cluster: &Cluster) -> Vec<(String, String, usize)> {
         (
             label(slice, "kubernetes.io/service-name"),
             label(slice, "endpointslice.kubernetes.io/managed-by"),
-            slice.endpoints.len(),
+            slice.endpoints.items().len(),
         )
     };
     let mut slices: Vec<_> = all::<EndpointSlice>(cluster).await.iter().map(tell).collect();

@@ -5,6 +5,7 @@ use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::{Endpoints, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::DeleteParams;
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tokio_util::sync::CancellationToken;
@@ -72,8 +73,10 @@ async fn a_deployment_comes_up_and_says_so(server: Server) {
         })
         .await;
     let conditions = cluster.deployment().await.status.unwrap().conditions.unwrap();
-    let said: BTreeSet<_> =
-        conditions.iter().map(|c| (c.type_.clone(), c.status.clone(), c.message.clone().unwrap())).collect();
+    let said: BTreeSet<_> = conditions
+        .iter()
+        .map(|c| (c.type_.clone().value(), c.status.clone().value(), c.message.clone().unwrap()))
+        .collect();
     let expected = [
         ("Available".to_owned(), "True".to_owned(), "Deployment has minimum availability.".to_owned()),
         (
@@ -115,7 +118,7 @@ async fn an_update_rolls_and_undo_takes_the_old_set_again(server: Server) {
     cluster.patch_deployment(image("demo:2")).await;
     cluster.until("undone", || is_rolled_out(&cluster, 4)).await;
     let sets: Vec<ReplicaSet> = cluster.list().await;
-    let current = sets.iter().find(|set| set.spec.as_ref().unwrap().replicas == Some(4)).unwrap();
+    let current = sets.iter().find(|set| set.spec.given().unwrap().replicas == Some(4)).unwrap();
     let annotations = current.metadata.annotations.as_ref().unwrap();
     assert_eq!(annotations["deployment.kubernetes.io/revision"], "4");
     assert_eq!(annotations["deployment.kubernetes.io/revision-history"], "2");
@@ -157,9 +160,9 @@ async fn a_stuck_rollout_times_out(server: Server) {
         deployment = cluster.deployment().await;
     }
     let conditions = deployment.status.unwrap().conditions.unwrap();
-    let progressing = conditions.iter().find(|condition| condition.type_ == "Progressing").unwrap();
+    let progressing = conditions.iter().find(|condition| condition.type_.is("Progressing")).unwrap();
     assert_eq!(progressing.reason.as_deref(), Some("ProgressDeadlineExceeded"));
-    assert_eq!(progressing.status, "False");
+    assert_eq!(progressing.status.clone().value(), "False");
 }
 
 async fn scaling_a_stuck_rollout_keeps_its_proportions(server: Server) {
@@ -209,7 +212,7 @@ async fn a_service_follows_its_pods(server: Server) {
     cluster
         .until("three endpoints", || async {
             let slices = slices(&cluster).await;
-            let ready = slices.iter().flat_map(|slice| &slice.endpoints).filter(|endpoint| {
+            let ready = slices.iter().flat_map(|slice| slice.endpoints.items()).filter(|endpoint| {
                 endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) == Some(true)
             });
             slices.len() == 1 && ready.count() == 3
@@ -230,7 +233,7 @@ async fn a_service_follows_its_pods(server: Server) {
     cluster
         .until("all gone", || async {
             let slices = slices(&cluster).await;
-            slices.len() == 1 && slices[0].endpoints.is_empty()
+            slices.len() == 1 && slices[0].endpoints.items().is_empty()
         })
         .await;
 }

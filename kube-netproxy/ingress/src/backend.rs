@@ -1,5 +1,6 @@
 //! The endpoints behind one port of a Service.
 
+use kube_ctrl_informer::Field;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -98,7 +99,7 @@ fn addresses<'a>(
     let same =
         slice.ports.iter().flatten().filter(move |other| other.name.as_deref().unwrap_or_default() == name);
     let numbers: Vec<u16> = same.filter_map(|port| u16::try_from(port.port?).ok()).collect();
-    let ips = slice.endpoints.iter().filter(move |endpoint| usable(endpoint));
+    let ips = slice.endpoints.items().iter().filter(move |endpoint| usable(endpoint));
     let ips = ips.filter_map(|endpoint| endpoint.addresses.first()?.parse::<IpAddr>().ok());
     ips.flat_map(move |ip| numbers.clone().into_iter().map(move |number| SocketAddr::new(ip, number)))
 }

@@ -3,6 +3,7 @@
 //! The rules are those of kube-proxy: ready endpoints; if there are none, those that terminate but still serve; decided
 //! separately for all endpoints and for those on this node. Hints keep traffic near if all ready endpoints have one and some are for here.
 
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ impl Endpoints {
         let mut all = Self::default();
         for slice in slices.iter().filter(|slice| family_of(slice) == Some(family)) {
             for number in port_numbers(slice, port) {
-                for endpoint in &slice.endpoints {
+                for endpoint in slice.endpoints.items() {
                     all.add(endpoint, family, number, config);
                 }
             }

@@ -1,5 +1,6 @@
 //! What DNS needs to know of one service.
 
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -74,7 +75,7 @@ impl Entry {
     }
 
     fn add(&mut self, slice: &EndpointSlice, headless: bool) {
-        for endpoint in slice.endpoints.iter().filter(|endpoint| ready(endpoint)) {
+        for endpoint in slice.endpoints.items().iter().filter(|endpoint| ready(endpoint)) {
             for address in endpoint.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok()) {
                 let host = host_name(endpoint, address);
                 let addresses = self.hosts.entry(host.clone()).or_default();

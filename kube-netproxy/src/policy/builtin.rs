@@ -1,5 +1,6 @@
 //! Cluster DNS and the ingress proxy where they are processes of the nodes: to egress policies they are pods in `kube-system`.
 
+use kube_ctrl_informer::Field;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -64,7 +65,7 @@ impl Builtin {
             ..Member::default()
         };
         let addresses =
-            slice.endpoints.iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
+            slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
         Some(Self {
             pod,
             addresses: addresses.collect(),

@@ -178,7 +178,7 @@ pub(crate) fn status(
             operating_system: "linux".to_owned(),
             os_image: machine.os_image.clone(),
             system_uuid: machine.system_uuid.clone(),
-            swap: None,
+            ..NodeSystemInfo::default()
         }),
         volumes_in_use: volumes_in_use(measured, old),
         ..NodeStatus::default()

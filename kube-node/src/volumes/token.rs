@@ -1,12 +1,14 @@
 //! Service account tokens for pods, renewed before they expire.
 
+use kube_ctrl_informer::Field;
 use std::collections::HashMap;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::{
-    authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec},
+    authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus},
     core::v1::{Pod, ServiceAccount},
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Api, Client, api::PostParams};
 use parking_lot::Mutex;
 
@@ -65,25 +67,28 @@ impl Tokens {
             .as_ref()
             .and_then(|s| s.service_account_name.clone())
             .unwrap_or_else(|| "default".to_owned());
-        let request = TokenRequest {
-            spec: TokenRequestSpec {
-                audiences: (!audience.is_empty()).then(|| audience.to_owned()).into_iter().collect(),
-                expiration_seconds: Some(life),
-                bound_object_ref: Some(BoundObjectReference {
-                    api_version: Some("v1".to_owned()),
-                    kind: Some("Pod".to_owned()),
-                    name: Some(whose.name),
-                    uid: Some(whose.uid),
-                }),
-            },
-            ..TokenRequest::default()
+        let spec = TokenRequestSpec {
+            audiences: Field::of(Vec::from_iter((!audience.is_empty()).then(|| audience.to_owned()))),
+            expiration_seconds: Some(life),
+            bound_object_ref: Some(BoundObjectReference {
+                api_version: Some("v1".to_owned()),
+                kind: Some("Pod".to_owned()),
+                name: Some(whose.name),
+                uid: Some(whose.uid),
+            }),
+            ..TokenRequestSpec::default()
         };
+        let request = TokenRequest { spec: Field::of(spec), ..TokenRequest::default() };
         let api: Api<ServiceAccount> = Api::namespaced(self.client.clone(), &whose.namespace);
         let answer: TokenRequest =
             api.create_subresource("token", &account, &PostParams::default(), &request).await?;
-        let status =
-            answer.status.ok_or_else(|| Error::Failed("the API server returned no token".to_owned()))?;
-        Ok((status.token, status.expiration_timestamp.0))
+        let issued = |status: TokenRequestStatus| {
+            Some((status.token.given()?.clone(), Option::<&Time>::from(&status.expiration_timestamp)?.0))
+        };
+        answer
+            .status
+            .and_then(issued)
+            .ok_or_else(|| Error::Failed("the API server returned no token".to_owned()))
     }
 
     /// Forgets the tokens of a pod.

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::workload::Workload;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::resource::v1::{DeviceClass, ResourceClaim, ResourceSlice};
-use k8s_openapi::api::scheduling::v1alpha1::Workload;
 use k8s_openapi::api::storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use serde::Deserialize;
@@ -22,6 +22,14 @@ use crate::snapshot::{Budget, ClaimChange, SelectingKind, Snapshot};
 #[derive(Debug, Deserialize)]
 pub(super) struct Namespace {
     metadata: ObjectMeta,
+}
+
+k8s_openapi::k8s_if_ge_1_36! {
+    impl Described for Workload {
+        fn described(&mut self) -> &mut ObjectMeta {
+            &mut self.metadata
+        }
+    }
 }
 
 impl Described for Namespace {

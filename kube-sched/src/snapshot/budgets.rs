@@ -1,5 +1,6 @@
 //! Disruption budgets: how many more pods of a kind may be evicted.
 
+use kube_ctrl_informer::Field;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ impl Budget {
         let disrupted = status.and_then(|status| status.disrupted_pods.as_ref());
         Self {
             query: LabelQuery::parse(selector).filter(|query| !query.is_empty()),
-            allowed: status.map_or(0, |status| status.disruptions_allowed.into()),
+            allowed: status.map_or(0, |status| status.disruptions_allowed.value().into()),
             disrupted: disrupted.into_iter().flatten().map(|(name, _)| name.clone()).collect(),
         }
     }

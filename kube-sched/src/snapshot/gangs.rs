@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use k8s_openapi::api::scheduling::v1alpha1::{PodGroupPolicy, Workload};
+use crate::workload::{self, PodGroupPolicy, Workload};
 
 use super::map::CowMap;
 use super::{Devices, Snapshot};
@@ -19,7 +19,7 @@ impl GangKey {
     /// The group that a pod says it belongs to.
     #[must_use]
     pub fn of(pod: &PodInfo) -> Option<Self> {
-        let reference = pod.spec()?.workload_ref.as_ref()?;
+        let reference = workload::reference(pod)?;
         let replica = reference.pod_group_replica_key.as_deref().unwrap_or_default();
         let key = format!("{}/{}/{}/{replica}", pod.namespace(), reference.name, reference.pod_group);
         Some(Self(key.into()))

@@ -1,5 +1,6 @@
 //! The service accounts that controllers act as.
 
+use kube_ctrl_informer::Field;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request, Response, StatusCode};
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::ServiceAccount;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::Client;
 use kube::api::{Api, ObjectMeta, PostParams};
 use kube::client::Body;
@@ -70,9 +72,12 @@ impl Account {
         let made = self.request().await?.status;
         let made = made
             .ok_or_else(|| kube::Error::Service("the API server returned no service account token".into()))?;
-        let left = made.expiration_timestamp.0.duration_since(jiff::Timestamp::now());
+        let left = Option::<&Time>::from(&made.expiration_timestamp)
+            .map(|end| end.0)
+            .unwrap_or_default()
+            .duration_since(jiff::Timestamp::now());
         let left = Duration::try_from(left).unwrap_or_default().max(SHORTEST);
-        let mut token = HeaderValue::from_str(&format!("Bearer {}", made.token))
+        let mut token = HeaderValue::from_str(&format!("Bearer {}", made.token.value()))
             .map_err(|error| kube::Error::Service(error.into()))?;
         token.set_sensitive(true);
         // A new one is asked for while the old one is still good.
@@ -83,7 +88,8 @@ impl Account {
     async fn request(&self) -> kube::Result<TokenRequest> {
         let accounts: Api<ServiceAccount> = Api::namespaced(self.of.maker.clone(), "kube-system");
         let spec = TokenRequestSpec { expiration_seconds: Some(LIFETIME), ..TokenRequestSpec::default() };
-        let (params, wanted) = (PostParams::default(), TokenRequest { spec, ..TokenRequest::default() });
+        let (params, wanted) =
+            (PostParams::default(), TokenRequest { spec: Field::of(spec), ..TokenRequest::default() });
         match accounts.create_token_request(&self.name, &params, &wanted).await {
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             answer => return answer,

@@ -41,7 +41,7 @@ async fn actions_apply_to_the_object_that_was_seen() {
         assert!(act(&json!("another")).await["error"].is_string(), "{action}");
         assert_eq!(act(&shown["uid"]).await, json!({}), "{action}");
         if let Ok(web) = cluster.get::<Deployment>("web").await {
-            assert_eq!(web.spec.unwrap().replicas, Some(3));
+            assert_eq!(json!(web)["spec"]["replicas"], 3);
         }
     }
     cluster.wait_deleted::<Deployment>("web").await.unwrap();

@@ -1,5 +1,6 @@
 //! What a day has come to, and whether that is what was asked for.
 
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -107,13 +108,13 @@ async fn workloads_of(day: &Day) -> Result<Vec<(String, String)>, Failure> {
     let mut found = Vec::new();
     for deployment in day.api::<Deployment>().list(&params).await? {
         let (name, generation) = (deployment.name_any(), deployment.metadata.generation);
-        let (Some(spec), Some(status)) = (deployment.spec, deployment.status) else { continue };
+        let (Some(spec), Some(status)) = (deployment.spec.given(), deployment.status) else { continue };
         let counts = [status.replicas, status.updated_replicas, status.available_replicas];
         found.push((name, settled(counts, status.observed_generation == generation, &spec.template)));
     }
     for set in day.api::<StatefulSet>().list(&params).await? {
         let (name, generation) = (set.name_any(), set.metadata.generation);
-        let (Some(spec), Some(status)) = (set.spec, set.status) else { continue };
+        let (Some(spec), Some(status)) = (set.spec.given(), set.status) else { continue };
         let counts = [Some(status.replicas), status.updated_replicas, status.available_replicas];
         found.push((name, settled(counts, status.observed_generation == generation, &spec.template)));
     }

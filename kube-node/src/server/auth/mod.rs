@@ -2,6 +2,7 @@
 
 mod cache;
 
+use kube_ctrl_informer::Field;
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
@@ -63,7 +64,7 @@ impl Reviewer {
 
     async fn review_token(&self, token: &str) -> Result<Option<UserInfo>> {
         let _turn = self.token_reviews.acquire().await;
-        let spec = TokenReviewSpec { token: Some(token.to_owned()), ..TokenReviewSpec::default() };
+        let spec = TokenReviewSpec { token: Field::of(token.to_owned()), ..TokenReviewSpec::default() };
         let review = TokenReview { spec, ..TokenReview::default() };
         let answer = Api::all(self.client.clone()).create(&PostParams::default(), &review).await?;
         let status = answer.status.unwrap_or_default();

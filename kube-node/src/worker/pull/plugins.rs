@@ -1,5 +1,6 @@
 //! Credentials from the node's credential provider plugins.
 
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
@@ -65,11 +66,15 @@ async fn account(subject: &Subject, name: &str, attributes: &TokenAttributes) ->
         uid: Some(pod.uid),
     };
     let audiences = vec![attributes.service_account_token_audience.clone()];
-    let spec = TokenRequestSpec { audiences, bound_object_ref: Some(bound), expiration_seconds: None };
-    let request = TokenRequest { spec, ..TokenRequest::default() };
+    let spec = TokenRequestSpec {
+        audiences: Field::of(audiences),
+        bound_object_ref: Some(bound),
+        ..Default::default()
+    };
+    let request = TokenRequest { spec: Field::of(spec), ..TokenRequest::default() };
     let answer: TokenRequest = api.create_subresource("token", name, &Default::default(), &request).await?;
     let status = answer.status.ok_or_else(|| Error::Failed("the API server returned no token".to_owned()))?;
-    Ok(Some(Account { uid: metadata.uid.unwrap_or_default(), token: status.token, annotations }))
+    Ok(Some(Account { uid: metadata.uid.unwrap_or_default(), token: status.token.value(), annotations }))
 }
 
 fn wanted(

@@ -1,6 +1,7 @@
 //! Before any node is looked at: whether the pod's claims and their classes are there.
 
 use k8s_openapi::api::resource::v1::{DeviceRequest, ResourceClaim};
+use kube_ctrl_informer::Field;
 
 use super::{DynamicResources, claims};
 use crate::framework::{Cycle, Feasible, PreEnqueue, PreFilter, Status};
@@ -32,7 +33,12 @@ fn allocatable(claim: &ResourceClaim, devices: &Devices) -> Result<(), Status> {
         let reason = format!("resource claim {key} is in the process of being allocated");
         return Err(Status::unresolvable(reason));
     }
-    let requests = claim.spec.devices.iter().flat_map(|devices| devices.requests.iter().flatten());
+    let requests = claim
+        .spec
+        .given()
+        .into_iter()
+        .flat_map(|spec| &spec.devices)
+        .flat_map(|devices| devices.requests.iter().flatten());
     requests.into_iter().try_for_each(|request| classes_exist(&key, request, devices))
 }
 

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::WorkloadReference;
+use crate::workload::{WorkloadReference, reference};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -52,10 +52,6 @@ impl Plugin for GangScheduling {
     }
 
     crate::takes_part!(PreEnqueue, Permit, QueueingHints);
-}
-
-fn reference(pod: &PodInfo) -> Option<&WorkloadReference> {
-    pod.spec()?.workload_ref.as_ref()
 }
 
 fn workload_key(pod: &PodInfo, reference: &WorkloadReference) -> String {

@@ -58,7 +58,7 @@ impl DeviceFacts {
 }
 
 fn attribute(attribute: &DeviceAttribute) -> Fact {
-    let DeviceAttribute { bool, int, string, version } = attribute;
+    let DeviceAttribute { bool, int, string, version, .. } = attribute;
     match (int, bool, string, version) {
         (Some(value), ..) => Fact::Int(*value),
         (_, Some(value), ..) => Fact::Bool(*value),

@@ -1,5 +1,6 @@
 //! The addresses of the LAN that this machine offers to hold: the API's while its server is ready, and those of load balancers.
 
+use kube_ctrl_informer::Field;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -123,6 +124,7 @@ fn placement(slice: &EndpointSlice) -> Option<Placement> {
     let service = format!("{}/{}", slice.namespace()?, slice.labels().get("kubernetes.io/service-name")?);
     let ready = slice
         .endpoints
+        .items()
         .iter()
         .filter(|endpoint| endpoint.conditions.as_ref().and_then(|all| all.ready) != Some(false));
     Some((service, ready.filter_map(|endpoint| endpoint.node_name.clone()).collect()))

@@ -9,6 +9,7 @@ use k8s_openapi::api::authorization::v1::{
 use kube::Client;
 use kube::api::{Api, PostParams};
 use kube_api::serve::ClientCertificate;
+use kube_ctrl_informer::Field;
 
 /// Asks an API server who a token's owner is and whether they may read a path.
 #[derive(Clone)]
@@ -64,7 +65,7 @@ impl Gate {
     }
 
     async fn owner(&self, token: &str) -> kube::Result<Option<UserInfo>> {
-        let spec = TokenReviewSpec { token: Some(token.to_owned()), ..TokenReviewSpec::default() };
+        let spec = TokenReviewSpec { token: Field::of(token.to_owned()), ..TokenReviewSpec::default() };
         let review = TokenReview { spec, ..TokenReview::default() };
         let status = self.who.create(&PostParams::default(), &review).await?.status.unwrap_or_default();
         Ok(status.user.filter(|_| status.authenticated == Some(true)))

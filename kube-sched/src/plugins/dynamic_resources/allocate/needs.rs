@@ -3,6 +3,7 @@
 use k8s_openapi::api::resource::v1::{
     DeviceClass, DeviceRequest, DeviceSelector as Selector, DeviceToleration, ResourceClaim,
 };
+use kube_ctrl_informer::Field;
 
 use super::super::selector::{Compiled, Selectors};
 use super::constraint::Constraint;
@@ -70,7 +71,7 @@ impl<'a> ClaimNeeds<'a> {
         alternatives: &mut usize,
     ) -> Result<Self, String> {
         let key = claim_key(claim).to_string();
-        let spec = claim.spec.devices.as_ref();
+        let spec = claim.spec.given().and_then(|spec| spec.devices.as_ref());
         let mut requests = Vec::new();
         for request in spec.and_then(|devices| devices.requests.as_deref()).unwrap_or_default() {
             let alternatives = wanted(request).into_iter().map(|(sub, wanted)| {
@@ -156,7 +157,10 @@ impl<'a> Alternative<'a> {
             named.collect()
         };
         let class_name = class.metadata.name.as_deref().unwrap_or_default();
-        let mut all = of(&format!("class {class_name}"), class.spec.selectors.as_deref().unwrap_or_default());
+        let mut all = of(
+            &format!("class {class_name}"),
+            class.spec.given().and_then(|spec| spec.selectors.as_deref()).unwrap_or_default(),
+        );
         all.extend(of(&format!("claim {claim}"), wanted.selectors));
         Ok(Self {
             number,

@@ -1,5 +1,6 @@
 //! What is written about devices that were found.
 
+use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
@@ -69,15 +70,21 @@ fn configuration(needs: &ClaimNeeds<'_>, selected: &[usize]) -> Vec<DeviceAlloca
     let mut all = Vec::new();
     for (name, alternative) in names.iter().zip(&taken) {
         let Some(requests) = requests_of.remove(name.as_str()) else { continue };
-        all.extend(alternative.class.spec.config.iter().flatten().map(|config| {
-            DeviceAllocationConfiguration {
+        all.extend(alternative.class.spec.given().into_iter().flat_map(|spec| spec.config.items()).map(
+            |config| DeviceAllocationConfiguration {
                 opaque: config.opaque.clone(),
                 requests: Some(requests.clone()),
                 source: "FromClass".to_owned(),
-            }
-        }));
+            },
+        ));
     }
-    let config = needs.claim.spec.devices.iter().flat_map(|devices| devices.config.iter().flatten());
+    let config = needs
+        .claim
+        .spec
+        .given()
+        .into_iter()
+        .flat_map(|spec| &spec.devices)
+        .flat_map(|devices| devices.config.iter().flatten());
     all.extend(config.flat_map(|config| {
         let requests = config.requests.as_deref().unwrap_or_default();
         let uses = taken.iter().filter(|alternative| alternative.is_meant_by(requests)).count();

@@ -1,5 +1,6 @@
 //! The parts of a node on a machine that has joined.
 
+use kube_ctrl_informer::Field;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -86,7 +87,8 @@ pub(super) async fn follow_servers(mut joined: Joined, dir: PathBuf, servers: Se
 
 fn urls(slice: &EndpointSlice) -> Option<Vec<String>> {
     let port = u16::try_from(slice.ports.as_ref()?.first()?.port?).ok()?;
-    let addresses = slice.endpoints.iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
+    let addresses =
+        slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
     Some(addresses.map(|address| format!("https://{}", SocketAddr::new(address, port))).collect())
 }
 

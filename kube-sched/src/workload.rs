@@ -1,0 +1,58 @@
+//! The Workload API of 1.35, which is alpha there and missing from the types of later versions.
+
+use crate::pod::PodInfo;
+
+k8s_openapi::k8s_if_1_35! {
+    pub use k8s_openapi::api::core::v1::WorkloadReference;
+    pub use k8s_openapi::api::scheduling::v1alpha1::{PodGroupPolicy, Workload};
+
+    pub(crate) fn reference(pod: &PodInfo) -> Option<&WorkloadReference> {
+        pod.spec()?.workload_ref.as_ref()
+    }
+}
+
+k8s_openapi::k8s_if_ge_1_36! {
+    /// A pod's `spec.workloadRef`.
+    #[derive(Debug, Clone, PartialEq, serde::Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    pub(crate) struct WorkloadReference {
+        pub(crate) name: String,
+        pub(crate) pod_group: String,
+        pub(crate) pod_group_replica_key: Option<String>,
+    }
+
+    /// A Workload of `scheduling.k8s.io/v1alpha1`, as far as the scheduler reads it.
+    #[derive(Debug, Clone, serde::Deserialize)]
+    pub struct Workload {
+        pub(crate) metadata: kube::api::ObjectMeta,
+        pub(crate) spec: WorkloadSpec,
+    }
+
+    #[derive(Debug, Clone, serde::Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    pub(crate) struct WorkloadSpec {
+        pub(crate) pod_groups: Vec<PodGroup>,
+    }
+
+    #[derive(Debug, Clone, serde::Deserialize)]
+    pub(crate) struct PodGroup {
+        pub(crate) name: String,
+        pub(crate) policy: PodGroupPolicy,
+    }
+
+    /// How the pods of a group are scheduled.
+    #[derive(Debug, Clone, serde::Deserialize)]
+    pub struct PodGroupPolicy {
+        pub(crate) gang: Option<GangSchedulingPolicy>,
+    }
+
+    #[derive(Debug, Clone, serde::Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    pub(crate) struct GangSchedulingPolicy {
+        pub(crate) min_count: i32,
+    }
+
+    pub(crate) fn reference(_: &PodInfo) -> Option<&WorkloadReference> {
+        None
+    }
+}
