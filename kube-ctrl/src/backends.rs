@@ -11,6 +11,20 @@ use std::net::IpAddr;
 /// The label of slices and endpoints of a service without an address of its own.
 pub(crate) const HEADLESS: &str = "service.kubernetes.io/headless";
 
+/// The index of pods by each of their labels, and of services by one label of their selector.
+const BY_LABEL: &str = "label";
+
+/// Adds the indexes that the functions here read.
+pub(crate) fn index(services: &Informer<Service>, pods: &Informer<Pod>) {
+    services.index(BY_LABEL, |service| words(&service.metadata, selector(service)).take(1).collect());
+    pods.index(BY_LABEL, |pod| words(&pod.metadata, pod.metadata.labels.as_ref()).collect());
+}
+
+fn words(of: &ObjectMeta, labels: Option<&BTreeMap<String, String>>) -> impl Iterator<Item = String> {
+    let namespace = of.namespace.as_deref().unwrap_or_default();
+    labels.into_iter().flatten().map(move |(key, value)| [namespace, " ", key, "=", value].concat())
+}
+
 /// The selector of a service whose backends are ours to find.
 pub(crate) fn selector(service: &Service) -> Option<&BTreeMap<String, String>> {
     let spec = service.spec.as_ref()?;
@@ -38,7 +52,8 @@ pub(crate) fn publishes_not_ready(service: &Service) -> bool {
 
 /// The pods a service selects that run or will run, in order of their names.
 pub(crate) fn pods_of(informer: &Informer<Pod>, service: &Service) -> Vec<std::sync::Arc<Pod>> {
-    let mut found = informer.in_namespace(service.metadata.namespace.as_deref().unwrap_or_default());
+    let mut found =
+        informer.by_rarest(BY_LABEL, &Vec::from_iter(words(&service.metadata, selector(service))));
     found.retain(|pod| {
         selects(service, &pod.metadata) && !pods::is_terminal(pod) && !addresses(pod).is_empty()
     });
@@ -99,12 +114,14 @@ pub(crate) fn services_of(services: &Informer<Service>, change: &Change<Pod>) ->
 
 /// The services that select a pod as it was or as it is.
 pub(crate) fn selecting<K: Kind>(services: &Informer<Service>, change: &Change<K>) -> Vec<Key> {
-    let Some(namespace) = change.latest().and_then(|pod| pod.meta().namespace.as_deref()) else {
-        return Vec::new();
-    };
-    let all = services.in_namespace(namespace);
-    let concerned = all.iter().filter(|service| change.versions().any(|pod| selects(service, pod.meta())));
-    concerned.map(|service| Key::of(service.as_ref())).collect()
+    let mut keys = Vec::new();
+    for pod in change.versions().map(|pod| pod.meta()) {
+        let candidates = words(pod, pod.labels.as_ref()).flat_map(|word| services.by_index(BY_LABEL, &word));
+        keys.extend(candidates.filter(|service| selects(service, pod)).map(|service| Key::of(&*service)));
+    }
+    keys.sort();
+    keys.dedup();
+    keys
 }
 
 /// Everything about a pod that its endpoints show.

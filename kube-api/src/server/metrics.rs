@@ -8,6 +8,7 @@ mod storage;
 mod store;
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use http::{HeaderValue, Method, Response};
@@ -92,6 +93,8 @@ impl Target {
 pub(crate) struct Metrics {
     registry: Registry,
     requests: Requests,
+    /// What is served, and the calls to the store about it.
+    stored: Option<(Arc<crate::registry::Registry>, Calls)>,
 }
 
 impl Metrics {
@@ -99,7 +102,8 @@ impl Metrics {
     pub(crate) fn new(objects: &Arc<crate::registry::Registry>, calls: Calls) -> Self {
         let mut metrics = Self::empty();
         metrics.registry.register_collector(Box::new(storage::Storage(Arc::clone(objects))));
-        metrics.registry.register_collector(Box::new(calls));
+        metrics.registry.register_collector(Box::new(calls.clone()));
+        metrics.stored = Some((Arc::clone(objects), calls));
         metrics.registry.register_collector(Box::new(process::Process));
         metrics.registry.register_collector(Box::new(objects.admission.reviews.counts.clone()));
         metrics.registry.register_collector(Box::new(outbound::Calls));
@@ -109,7 +113,7 @@ impl Metrics {
     fn empty() -> Self {
         let (mut registry, requests) = (Registry::default(), Requests::default());
         registry.register_collector(Box::new(requests.clone()));
-        Self { registry, requests }
+        Self { registry, requests, stored: None }
     }
 
     /// Where other parts of the server add what they count.
@@ -124,10 +128,30 @@ impl Metrics {
 
     /// Counts a request, and its answer for as long as what this returns is kept.
     pub(crate) fn observe(&self, target: Target, outcome: Outcome) -> Sent {
+        // Also here, for a server that nobody scrapes.
+        if target.verb == "DELETE" && target.resource == "customresourcedefinitions" {
+            self.forget_deleted();
+        }
         self.requests.observe(target, outcome)
     }
 
+    /// Drops the series of custom resources whose CRD is gone.
+    fn forget_deleted(&self) {
+        let Some((objects, calls)) = &self.stored else { return };
+        let catalog = objects.catalog();
+        let served: HashSet<_> = catalog.caches().map(|(group, plural, _)| (group, plural)).collect();
+        // The group of a CRD has a dot.
+        let stays = |group: &str, plural: &str| {
+            !group.contains('.')
+                || served.contains(&(group, plural))
+                || catalog.resource(group, plural).is_some()
+        };
+        self.requests.retain(|target| stays(&target.group, &target.resource));
+        calls.retain(stays);
+    }
+
     pub(crate) fn response(&self) -> Response<Body> {
+        self.forget_deleted();
         let mut response = Response::new(Body::from(metrics_text(&self.registry)));
         response
             .headers_mut()
@@ -164,7 +188,6 @@ fn verb_label(verb: &Verb) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashSet;
     use std::time::Duration;
 
     use http::StatusCode;

@@ -110,6 +110,11 @@ impl<K: Cached> Informer<K> {
         Self::all(self.cache.state.read().indexed(index, word))
     }
 
+    /// Like [`Informer::by_index`], for the index key with the fewest objects: the candidates for having all of these keys.
+    pub fn by_rarest(&self, index: &str, words: &[String]) -> Vec<Arc<K>> {
+        Self::all(self.cache.state.read().rarest(index, words))
+    }
+
     /// The existing objects whose latest version could not be decoded, ordered by key.
     pub fn unreadable(&self) -> Vec<Arc<Unreadable>> {
         self.cache.state.read().unreadable.values().cloned().collect()

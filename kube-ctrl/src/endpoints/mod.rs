@@ -34,6 +34,7 @@ pub(crate) enum Seen {
 impl Keeper {
     /// A controller over shared informers.
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
+        backends::index(&informers.get(), &informers.get());
         Self { services: informers.get(), pods: informers.get(), endpoints: informers.get() }
     }
 }

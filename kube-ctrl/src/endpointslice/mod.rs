@@ -56,6 +56,7 @@ impl EndpointSliceController {
         slices.index(BY_SERVICE, |slice| {
             service_of(slice, plan::MANAGER).map(|key| key.to_string()).into_iter().collect()
         });
+        backends::index(&informers.get(), &informers.get());
         Self {
             services: informers.get(),
             pods: informers.get(),

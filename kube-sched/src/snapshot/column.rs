@@ -51,8 +51,9 @@ impl<T: Clone + Default> Column<T> {
     /// The value at `index` for writing; the column grows with defaults as needed.
     pub(crate) fn make_mut(&mut self, index: usize) -> &mut T {
         let chunks = Arc::make_mut(&mut self.chunks);
-        while chunks.len() <= index >> BITS {
-            chunks.push(Arc::new(vec![T::default(); CHUNK]));
+        if chunks.len() <= index >> BITS {
+            // One for all, since a tally of a small workload writes to few of them.
+            chunks.resize((index >> BITS) + 1, Arc::new(vec![T::default(); CHUNK]));
         }
         self.len = self.len.max(index + 1);
         &mut Arc::make_mut(&mut chunks[index >> BITS])[index & (CHUNK - 1)]

@@ -13,6 +13,7 @@ mod devices;
 mod domains;
 mod gangs;
 mod interner;
+mod labelled;
 mod map;
 mod nodes;
 mod pods;
@@ -40,6 +41,7 @@ use budgets::Budgets;
 pub(crate) use column::Column;
 use domains::Topology;
 use interner::Interner;
+use labelled::Labelled;
 use map::CowMap;
 use selecting::Selecting;
 use tallies::Tallies;
@@ -123,6 +125,7 @@ pub struct Snapshot {
     selecting: Selecting,
     topologies: Arc<Vec<Topology>>,
     tallies: Tallies,
+    labelled: Labelled,
 }
 
 /// A number that no change has had before. Unique in the process, so that forks that went separate ways never share one.

@@ -163,6 +163,7 @@ impl Snapshot {
         self.touch(node);
         self.tally_pod(node, &pod, &holds, 1);
         self.occupy(node, &pod, 1);
+        self.labelled.add(node, &pod);
         self.placed += 1;
         self.assumed += usize::from(assumed);
         self.pods_by_key.insert(Arc::clone(&pod.key), Placement { node, node_name, pod, assumed, holds });
@@ -184,6 +185,7 @@ impl Snapshot {
         self.touch(*node);
         self.tally_pod(*node, pod, holds, -1);
         self.occupy(*node, pod, -1);
+        self.labelled.remove(*node, pod);
         holds.iter().for_each(|(id, _)| self.release_tally(*id));
         self.free_if_empty(*node, node_name);
     }

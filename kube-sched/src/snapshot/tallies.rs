@@ -5,10 +5,10 @@
 //! that their pods must carry, not by trying all.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use super::column::Column;
+use super::labelled::hash;
 use super::{NodeId, Snapshot};
 use crate::pod::PodInfo;
 use crate::terms::{PodQuery, Role, TallyKey};
@@ -113,12 +113,6 @@ impl Sums {
             Values::Added(sums) => sums.get(slot).copied().unwrap_or_default(),
         }
     }
-}
-
-fn hash(label: (&str, &str)) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    label.hash(&mut hasher);
-    hasher.finish()
 }
 
 impl Tallies {
@@ -256,9 +250,11 @@ impl Snapshot {
 
     fn count_from_scratch(&self, tally: &mut Tally) {
         let Some(topology) = self.topologies.get(tally.topology) else { return };
-        for node in self.nodes() {
-            let Some(slot) = topology.slot(node.id()) else { continue };
-            let matching = node.pods().iter().filter(|pod| self.selects(&tally.key.query, pod)).count();
+        let all = || self.nodes().map(|node| node.id()).collect();
+        for node in self.labelled.nodes(&tally.key.query).unwrap_or_else(all) {
+            let Some(slot) = topology.slot(node) else { continue };
+            let matching =
+                self.view(node).pods().iter().filter(|pod| self.selects(&tally.key.query, pod)).count();
             if matching > 0 {
                 let matching = i64::try_from(matching).unwrap_or(i64::MAX);
                 *tally.counts.make_mut(slot) += matching;

@@ -118,9 +118,9 @@ impl LabelQuery {
         self.0.is_empty()
     }
 
-    /// A label that everything it matches carries, if it demands one.
-    pub(crate) fn anchor(&self) -> Option<(&str, &str)> {
-        self.0.iter().find_map(|requirement| match requirement {
+    /// The labels that everything it matches carries.
+    pub(crate) fn demanded(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().filter_map(|requirement| match requirement {
             Requirement::In(key, values) => match values.as_slice() {
                 [value] => Some((&**key, &**value)),
                 _ => None,
@@ -149,7 +149,7 @@ mod tests {
         let one = query(json!({"matchLabels": {"a": "1", "b": "2"}})).unwrap();
         let other = json!({"matchExpressions": [{"key": "b", "operator": "In", "values": ["2"]}, {"key": "a", "operator": "In", "values": ["1", "1"]}]});
         assert_eq!(Some(&one), query(other).as_ref());
-        assert_eq!(one.anchor(), Some(("a", "1")));
+        assert_eq!(one.demanded().next(), Some(("a", "1")));
         assert!(one.matches(Some(&labels(json!({"a": "1", "b": "2", "c": "3"})))));
         assert!(!one.matches(Some(&labels(json!({"a": "1"})))));
         assert!(!one.matches(None));

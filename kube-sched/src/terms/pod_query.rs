@@ -46,7 +46,12 @@ pub struct PodQuery {
 impl PodQuery {
     /// A label that every matching pod carries, if there is one that shows from the query.
     pub(crate) fn anchor(&self) -> Option<(&str, &str)> {
-        self.terms.iter().find_map(|term| term.labels.as_ref()?.anchor())
+        self.demanded().next()
+    }
+
+    /// All such labels.
+    pub(crate) fn demanded(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.terms.iter().filter_map(|term| term.labels.as_ref()).flat_map(LabelQuery::demanded)
     }
 
     /// Whether the labels of namespaces decide which pods match.

@@ -10,7 +10,7 @@ use super::FrontProxies;
 #[non_exhaustive]
 pub struct ServeConfig {
     /// Connections at once. When there are so many, one without a request gives up its place to the next; more wait in the kernel's
-    /// queue while every one has a request. Default: 10,000.
+    /// queue while every one has a request. Default: 30,000, which is six for each of 5,000 nodes.
     pub max_connections: usize,
     /// Connections at once from one address, or from one /64 of IPv6. The next one takes the place of one without a request, and is
     /// closed while every one has a request. Raise it where many clients come through one address. Default: 2,500.
@@ -54,7 +54,7 @@ impl std::panic::RefUnwindSafe for ServeConfig {}
 impl Default for ServeConfig {
     fn default() -> Self {
         Self {
-            max_connections: 10_000,
+            max_connections: 30_000,
             max_connections_per_peer: 2_500,
             handshake_timeout: Duration::from_secs(10),
             header_timeout: Duration::from_secs(30),

@@ -83,6 +83,10 @@ fn boxed(listener: TcpListener, server: Server) -> BoxFuture<'static, ()> {
 }
 
 async fn connections(listener: TcpListener, server: Arc<Server>) {
+    // `TcpListener::bind` gives a backlog of 128, and after a restart all nodes come at once. The kernel caps it at `somaxconn`.
+    if let Err(error) = socket2::SockRef::from(&listener).listen(i32::MAX) {
+        tracing::warn!(%error, "failed to raise the listen backlog");
+    }
     let config = &server.config;
     let seats = Seats::new(config.max_connections, config.max_connections_per_peer);
     let tasks = TaskTracker::new();

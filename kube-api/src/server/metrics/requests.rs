@@ -84,6 +84,11 @@ impl Requests {
         Arc::clone(self.seen.write().entry(target).or_insert_with(|| Arc::new(Seen::new())))
     }
 
+    /// Forgets the targets that do not stay.
+    pub(super) fn retain(&self, stays: impl Fn(&Target) -> bool) {
+        self.seen.write().retain(|target, _| stays(target));
+    }
+
     /// Counts a client's certificate that is good for so many seconds.
     #[expect(clippy::cast_precision_loss, reason = "times are sorted into classes")]
     pub(super) fn certificate(&self, seconds: i64) {

@@ -61,6 +61,14 @@ impl Calls {
         Arc::clone(self.0.write().entry(resource.into()).or_insert_with(|| Arc::new(new())))
     }
 
+    /// Forgets the resources that do not stay; `stays` gets a group and a plural.
+    pub(super) fn retain(&self, stays: impl Fn(&str, &str) -> bool) {
+        self.0.write().retain(|resource, _| match resource.split_once('/') {
+            Some((group, plural)) => stays(group, plural),
+            None => true,
+        });
+    }
+
     async fn count<T>(
         &self,
         key: &[u8],

@@ -129,9 +129,9 @@ impl Cache {
         ready.map_err(|_| Error::Unavailable("the watch cache is not ready".to_owned()))?
     }
 
-    /// The matching objects, the revision they are of, and how many more there are beyond the limit.
+    /// The matching objects, the revision they are of, and how many more there are beyond the limit; with a selector, 1 for any.
     pub fn list(&self, filter: &Filter, limit: usize) -> (Revision, Vec<Arc<Entry>>, usize) {
-        let state = self.0.state.lock();
+        let mut state = self.0.state.lock();
         let (entries, rest) = state.list(filter, limit);
         (state.revision, entries, rest)
     }

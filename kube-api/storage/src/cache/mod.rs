@@ -19,6 +19,7 @@ mod counts;
 mod driver;
 mod entry;
 mod feed;
+mod fields;
 mod filter;
 mod follow;
 mod history;

@@ -17,6 +17,7 @@ use super::change::{Change, ChangeKind};
 use super::counts::Counts;
 use super::entry::Entry;
 use super::feed::Queue;
+use super::fields::Fields;
 use super::filter::Filter;
 use super::history::History;
 use super::lent::Lent;
@@ -52,6 +53,7 @@ pub struct Sizes {
 pub(crate) struct State {
     pub(super) revision: Revision,
     objects: BTreeMap<Bytes, Arc<Entry>>,
+    fields: Fields,
     /// Whether `objects` stays empty.
     is_hollow: bool,
     tally: Tally,
@@ -91,7 +93,7 @@ impl State {
 
     /// Begins anew from a list; whoever watched is cut, since changes may have been missed.
     pub(super) fn reset(&mut self, revision: Revision, entries: impl IntoIterator<Item = Arc<Entry>>) {
-        self.tally = Tally::default();
+        (self.tally, self.fields) = Default::default();
         let kept = entries.into_iter().inspect(|entry| self.tally.add(entry)).filter(|_| !self.is_hollow);
         let mut packed = |entry: &Entry| entry.packed(self.packer.as_mut()?).map(Arc::new);
         self.objects = kept.map(|entry| (entry.key.clone(), packed(&entry).unwrap_or(entry))).collect();
@@ -179,6 +181,7 @@ impl State {
             Some(entry) => self.objects.insert(entry.key.clone(), Arc::clone(entry)),
             None => self.objects.remove(&change.entry.key),
         };
+        self.fields.replace(before.as_ref(), after);
         before.inspect(|entry| self.tally.remove(entry));
         after.inspect(|entry| self.tally.add(entry));
         self.revision = change.revision;
@@ -226,16 +229,12 @@ impl State {
 
     /// The objects that match, after a key, up to a limit; and whether there are more. The count of the rest is exact
     /// only for filters without selectors.
-    pub(super) fn list(&self, filter: &Filter, limit: usize) -> (Vec<Arc<Entry>>, usize) {
-        let from = (Bound::Included(filter.prefix.clone()), Bound::Unbounded);
-        let range = self.objects.range::<Bytes, _>(from).map(|(_, e)| e);
-        let mut matching =
-            range.take_while(|e| e.key.starts_with(&filter.prefix)).filter(|e| filter.matches(e));
-        if limit == 0 {
-            return (matching.cloned().collect(), 0);
+    pub(super) fn list(&mut self, filter: &Filter, limit: usize) -> (Vec<Arc<Entry>>, usize) {
+        if let Some(keys) = self.fields.candidates(filter, self.objects.values()) {
+            return page(keys.filter_map(|key| self.objects.get(key)), filter, limit);
         }
-        let page: Vec<_> = matching.by_ref().take(limit).cloned().collect();
-        (page, matching.count())
+        let from = (Bound::Included(filter.prefix.clone()), Bound::Unbounded);
+        page(self.objects.range::<Bytes, _>(from).map(|(_, entry)| entry), filter, limit)
     }
 
     pub(super) fn watch(
@@ -261,6 +260,19 @@ impl State {
         let source = self.audience.source(filter, bookmarks, queue);
         Ok(Watcher::new([self.revision, after], initial, source, Arc::clone(&self.crowd)))
     }
+}
+
+/// `candidates` are in the order of their keys, from the filter's prefix on.
+fn page<'a>(
+    candidates: impl Iterator<Item = &'a Arc<Entry>>,
+    filter: &Filter,
+    limit: usize,
+) -> (Vec<Arc<Entry>>, usize) {
+    let below = candidates.take_while(|entry| entry.key.starts_with(&filter.prefix));
+    let mut matching = below.filter(|entry| filter.matches(entry));
+    let page = matching.by_ref().take(if limit == 0 { usize::MAX } else { limit }).cloned().collect();
+    let is_exact = filter.labels.is_empty() && filter.fields.is_empty();
+    (page, if limit == 0 { 0 } else { matching.take(if is_exact { usize::MAX } else { 1 }).count() })
 }
 
 /// Packs the object of a change that is forgotten, unless it has changed again.

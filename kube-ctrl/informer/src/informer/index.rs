@@ -34,6 +34,14 @@ impl Index {
         }
     }
 
+    pub(super) fn count(&self, word: &str) -> usize {
+        match self.entries.get(word) {
+            None => 0,
+            Some(Found::One(..)) => 1,
+            Some(Found::Many(all)) => all.len(),
+        }
+    }
+
     /// Takes note of what an object has become. Most changes leave its words as they were.
     pub(super) fn replace(&mut self, name: &Name, place: &Place, versions: [Option<&dyn Object>; 2]) {
         let [before, after] = versions.map(|object| object.map(&self.words).unwrap_or_default());

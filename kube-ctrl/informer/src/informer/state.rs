@@ -69,6 +69,13 @@ impl State {
         self.indexes.iter().find(|known| known.name == index).map(|index| index.get(word)).unwrap_or_default()
     }
 
+    /// The objects under the word that has the fewest.
+    pub(super) fn rarest(&self, index: &str, words: &[String]) -> Vec<Arc<dyn Object>> {
+        let index = self.indexes.iter().find(|known| known.name == index);
+        let rarest = |index: &Index| Some(index.get(words.iter().min_by_key(|word| index.count(word))?));
+        index.and_then(rarest).unwrap_or_default()
+    }
+
     /// Adds an index, unless there is one of that name.
     pub(super) fn index(&mut self, name: &'static str, words: Words) {
         if self.indexes.iter().all(|index| index.name != name) {
