@@ -1,11 +1,13 @@
 //! The API server: alone in this process, or as a process beside a stock one.
 
 mod client;
+mod crds;
 mod floor;
 mod inside;
 mod lists;
 mod objects;
 mod programs;
+mod protobuf;
 mod starts;
 pub(crate) mod test_clusters;
 mod watches;
@@ -23,7 +25,7 @@ pub(crate) use inside::run;
 /// What to run where servers are processes.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// With a peer or a store: only this workload (objects, list, watch, step, delay or start).
+    /// With a peer or a store: only this workload (objects, list, watch, step, delay, start, protobuf or crds).
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
     /// The store behind our server, which is a process then: `kube-store` or `etcd` [default: the peer's etcd].
@@ -72,6 +74,8 @@ async fn all(programs: &[Program], options: &Options) -> Result<Vec<Compared>, F
         .await?;
     add(&mut done, "delay", floor::Floor, programs, options).await?;
     add(&mut done, "start", starts::Starts, programs, options).await?;
+    add(&mut done, "protobuf", protobuf::Protobuf, programs, options).await?;
+    add(&mut done, "crds", crds::Crds, programs, options).await?;
     if done.is_empty() { Err("there is no workload of that name".into()) } else { Ok(done) }
 }
 

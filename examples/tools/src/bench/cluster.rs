@@ -7,15 +7,13 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::PostParams;
 use kube_node::shim;
-use rustix::thread::UnshareFlags;
 use serde_json::json;
-use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Figure;
 use super::memory::{Memory, processes};
 use crate::Failure;
-use examples::{client, demo_image, machine};
+use examples::{client, demo_image};
 use process::{Cluster, Times};
 
 /// Starts of which the median counts.
@@ -32,39 +30,11 @@ const LIMIT: Duration = Duration::from_secs(300);
 /// # Errors
 /// If this is not root, or the cluster does not do what it should.
 pub(crate) async fn run() -> Result<Vec<Figure>, Failure> {
-    if !machine::is_root() {
-        return Err("bench cluster needs root".into());
-    }
-    let (sender, measured) = oneshot::channel();
-    // Namespaces belong to threads, and everything this one starts is in its namespace too.
-    std::thread::spawn(move || sender.send(in_namespace()));
-    Ok(measured.await??.into_iter().map(|(name, value)| Figure::new(name, value)).collect())
+    let measured = super::namespace::isolated(async || Ok([starts().await?, pods().await?].concat()));
+    Ok(measured.await?.into_iter().map(|(name, value)| Figure::new(name, value)).collect())
 }
 
 type Figures = Vec<(&'static str, f64)>;
-
-fn in_namespace() -> Result<Figures, Failure> {
-    #[expect(deprecated, reason = "safe: the table of file descriptors is not unshared")]
-    rustix::thread::unshare(UnshareFlags::NEWNET)?;
-    for arguments in [
-        "link set lo up",
-        "link add eth0 type veth peer name eth1",
-        "address add 192.0.2.10/24 dev eth0",
-        "link set eth1 up",
-        "link set eth0 up",
-        "route add default via 192.0.2.1",
-    ] {
-        let done = std::process::Command::new("ip").args(arguments.split(' ')).status()?;
-        if !done.success() {
-            return Err(format!("ip {arguments} failed").into());
-        }
-    }
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let mut figures = starts().await?;
-        figures.extend(pods().await?);
-        Ok(figures)
-    })
-}
 
 async fn starts() -> Result<Figures, Failure> {
     let (mut fresh, mut again) = (Vec::new(), Vec::new());

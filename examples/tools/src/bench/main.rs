@@ -7,10 +7,13 @@ mod ctrl;
 mod figures;
 mod ingress;
 mod memory;
+mod namespace;
 mod netproxy;
 mod node;
+mod scale;
 mod sched;
 mod store;
+mod tls;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -58,6 +61,9 @@ enum What {
     Node(node::Options),
     /// The whole cluster: starts, memory and 100 pods; needs root.
     Cluster,
+    /// The control plane under thousands of simulated nodes with 30 pods each; with a peer, beside the stock one. Needs root, and
+    /// `cluster` beside this program.
+    Scale(scale::Options),
     /// `TestCluster`: its start, with a peer beside a stock kube-apiserver's, and the memory of 100 in one process.
     TestCluster,
 }
@@ -79,6 +85,7 @@ fn main() -> ExitCode {
             What::Ingress => ingress::run(flags.peer_bin.as_deref()).await?,
             What::Node(options) => node::run(flags.peer_bin.as_deref(), options).await?,
             What::Cluster => cluster::run().await?,
+            What::Scale(options) => scale::run(flags.peer_bin, options).await?,
             What::TestCluster => api::test_clusters::run(flags.peer_bin.as_deref()).await?,
         };
         print(&figures)

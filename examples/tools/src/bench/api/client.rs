@@ -4,20 +4,22 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HOST};
+use http::header::{ACCEPT, CONTENT_TYPE, HOST};
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use kube_api::pki::Identity;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::ServerName;
 use tokio::net::TcpSocket;
 use tokio_rustls::TlsConnector;
 
 use crate::Failure;
+
+/// Contents that are asked for in the answer, too.
+pub(super) const PROTOBUF: &str = "vnd.kubernetes.protobuf";
+pub(super) const DISCOVERY: &str = "json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
 /// An administrator of a server.
 #[derive(Clone)]
@@ -34,13 +36,7 @@ impl std::fmt::Debug for Client {
 
 impl Client {
     pub(super) fn new(address: SocketAddr, identity: &Identity, ca: &str) -> Result<Self, Failure> {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(ca.as_bytes())?)?;
-        let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes()).collect::<Result<_, _>>()?;
-        let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-        let config = config.with_root_certificates(roots).with_client_auth_cert(chain, key)?;
+        let config = crate::tls::client(ca, &identity.cert_pem, &identity.key_pem)?;
         Ok(Self { address, tls: Arc::new(config).into() })
     }
 
@@ -96,6 +92,11 @@ impl Connection {
     ) -> Result<Response<Incoming>, Failure> {
         let request = Request::builder().method(method).uri(path).header(HOST, "localhost");
         let request = request.header(CONTENT_TYPE, format!("application/{content}"));
+        let request = match content {
+            PROTOBUF => request.header(ACCEPT, format!("application/{PROTOBUF}")),
+            DISCOVERY => request.header(ACCEPT, format!("application/{DISCOVERY}")),
+            _ => request,
+        };
         self.0.ready().await?;
         let answer = self.0.send_request(request.body(Full::new(body))?).await?;
         let status = answer.status();

@@ -47,7 +47,7 @@ pub(crate) fn memory(pid: u32, which: &str) -> Result<f64, Failure> {
 }
 
 /// Lets the peak of a process's memory begin again.
-pub(super) fn forget_peak(pid: u32) -> Result<(), Failure> {
+pub(crate) fn forget_peak(pid: u32) -> Result<(), Failure> {
     Ok(std::fs::write(format!("/proc/{pid}/clear_refs"), "5")?)
 }
 

@@ -1,0 +1,118 @@
+//! 1,000 large CRDs in 50 groups, as the providers of a cloud's resources bring them.
+
+use std::time::Duration;
+
+use http::Method;
+use serde_json::{Map, Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::client::{Connection, DISCOVERY};
+use super::programs::{Program, Server};
+use crate::Failure;
+use crate::store::compare::{Better, Workload};
+use crate::store::machine;
+
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const COUNT: usize = 1_000;
+const CLIENTS: usize = 4;
+const PATIENCE: Duration = Duration::from_secs(900);
+const FIGURES: [&str; 7] = [
+    "install-s",
+    "install-cpu-s",
+    "discovery-ms",
+    "openapi-v3-ms",
+    "openapi-v2-ms",
+    "first-lists-s",
+    "rss-mib",
+];
+
+pub(super) struct Crds;
+
+impl Workload<Program> for Crds {
+    /// All figures: each is of something done for the first time, and a server that has ended takes no time from the other.
+    type Ready = Vec<f64>;
+
+    fn figures(&self) -> Vec<(String, Better)> {
+        FIGURES.map(|name| (format!("crds-{name}"), Better::Less)).into()
+    }
+
+    fn pairs(&self, _: usize) -> usize {
+        1
+    }
+
+    async fn prepare(&self, program: &Program) -> Result<Self::Ready, Failure> {
+        let server = Server::start(program).await?;
+        let (started, cpu) = (Instant::now(), server.cpu()?);
+        tokio::time::timeout(PATIENCE, install(&server))
+            .await
+            .map_err(|_| "the CRDs are not established")??;
+        let mut figures = vec![started.elapsed().as_secs_f64(), server.cpu()? - cpu];
+        let mut connection = server.client.connect().await?;
+        let v3 = format!("/openapi/v3/apis/{}/v1", group(0));
+        for (path, content) in [("/apis", DISCOVERY), (&v3, "json"), ("/openapi/v2", "json")] {
+            let started = Instant::now();
+            connection.call(Method::GET, path, content, "").await?;
+            figures.push(started.elapsed().as_secs_f64() * 1e3);
+        }
+        let started = Instant::now();
+        for n in 0..COUNT {
+            connection.call(Method::GET, &format!("/apis/{}/v1/things{n}", group(n)), "json", "").await?;
+        }
+        figures.extend([started.elapsed().as_secs_f64(), machine::memory(server.pid(), "VmRSS")?]);
+        Ok(figures)
+    }
+
+    async fn sample(&self, figures: &mut Self::Ready) -> Result<Vec<f64>, Failure> {
+        Ok(figures.clone())
+    }
+}
+
+/// Creates all, and waits until discovery has them.
+async fn install(server: &Server) -> Result<(), Failure> {
+    let worker = async |(worker, mut connection): (usize, Connection)| {
+        for n in (worker..COUNT).step_by(CLIENTS) {
+            connection.call(Method::POST, CRDS, "json", crd(n).to_string()).await?;
+        }
+        Ok::<_, Failure>(())
+    };
+    futures::future::try_join_all(server.client.several(CLIENTS).await?.into_iter().enumerate().map(worker))
+        .await?;
+    let mut connection = server.client.connect().await?;
+    loop {
+        let discovery = connection.call(Method::GET, "/apis", DISCOVERY, "").await?;
+        if std::str::from_utf8(&discovery)?.matches(r#""resource":"things"#).count() == COUNT {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
+fn group(n: usize) -> String {
+    format!("service{}.example.com", n % 50)
+}
+
+/// About 50 KB: 300 described fields, some with a pattern or a CEL rule.
+fn crd(n: usize) -> Value {
+    let field = |at: usize| {
+        let description =
+            format!("Setting {at} of thing {n}. {}", "It is passed on to the provider as it is. ".repeat(2));
+        let mut field = json!({"type": "string", "maxLength": 253, "description": description});
+        match at {
+            0 => field["pattern"] = format!("^[a-z][-a-z0-9]{{0,{}}}$", 30 + n % 30).into(),
+            1 => {
+                field["x-kubernetes-validations"] =
+                    json!([{"rule": "self == oldSelf", "message": "is immutable"}])
+            }
+            _ => {}
+        }
+        (format!("setting{at}"), field)
+    };
+    let object = |properties: Map<String, Value>| json!({"type": "object", "properties": properties});
+    let spec =
+        object((0..15).map(|at| (format!("part{at}"), object((0..20).map(field).collect()))).collect());
+    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
+    json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("things{n}.{}", group(n))},
+        "spec": {"group": group(n), "scope": "Namespaced", "names": {"plural": format!("things{n}"), "kind": format!("Thing{n}")},
+            "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}]}})
+}

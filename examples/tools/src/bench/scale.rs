@@ -1,0 +1,81 @@
+//! The control plane as a process, under simulated nodes that each have their own connection, identity, watches and Lease.
+
+mod faults;
+mod ledger;
+mod link;
+mod load;
+mod node;
+mod objects;
+mod observer;
+mod phases;
+mod plane;
+mod plot;
+mod reflector;
+mod stage;
+mod stock;
+mod verify;
+
+use std::path::{Path, PathBuf};
+
+use crate::Failure;
+use crate::figures::Figure;
+use stage::Stage;
+
+/// What to run.
+#[derive(clap::Args, Clone)]
+pub(crate) struct Options {
+    /// The sizes of the clusters, in nodes.
+    #[arg(long, value_delimiter = ',', default_value = "500,1500,5000", value_name = "N,...")]
+    nodes: Vec<usize>,
+    /// The largest of them that the stock control plane is given.
+    #[arg(long, default_value_t = 500, value_name = "N")]
+    peer_nodes: usize,
+    /// One of so many nodes watches all Services and EndpointSlices, as kube-proxy does.
+    #[arg(long, default_value = "100", value_name = "N")]
+    proxy_every: std::num::NonZeroUsize,
+    /// Leave out the 50 lists at once, the restart and the lost nodes, which the stock control plane is always spared.
+    #[arg(long)]
+    no_faults: bool,
+    /// Minutes after which a phase is given up.
+    #[arg(long, default_value_t = 30, value_name = "MINUTES")]
+    patience: u64,
+    /// Draw the curves into this SVG file.
+    #[arg(long, value_name = "FILE")]
+    plot: Option<PathBuf>,
+}
+
+/// Runs a cluster of each size; the name of a figure starts with that size.
+///
+/// # Errors
+/// If a phase of our control plane does not end, an object or watch event is missing, or a healthy node has been NotReady.
+pub(crate) async fn run(peer_bin: Option<PathBuf>, options: Options) -> Result<Vec<Figure>, Failure> {
+    let mut all = Vec::new();
+    for nodes in options.nodes.iter().copied() {
+        let ours = step(None, nodes, &options).await?;
+        let peer = match peer_bin.as_deref().filter(|_| nodes <= options.peer_nodes) {
+            Some(folder) => step(Some(folder), nodes, &options).await?,
+            None => Vec::new(),
+        };
+        let peer = |name: &str| peer.iter().find(|figure| figure.name == name).map(|figure| figure.ours);
+        all.extend(ours.into_iter().map(|figure| Figure { peer: peer(&figure.name), ..figure }));
+    }
+    if let Some(file) = &options.plot {
+        std::fs::write(file, plot::svg(&options.nodes, &all))?;
+    }
+    Ok(all)
+}
+
+async fn step(peer_bin: Option<&Path>, nodes: usize, options: &Options) -> Result<Vec<Figure>, Failure> {
+    let (peer_bin, options) = (peer_bin.map(Path::to_owned), options.clone());
+    crate::namespace::isolated(async move || {
+        let mut stage = Stage::start(peer_bin.as_deref(), nodes, &options).await?;
+        match phases::all(&mut stage, peer_bin.is_none() && !options.no_faults).await {
+            Err(error) if peer_bin.is_some() => {
+                tracing::warn!(%error, nodes, "the stock control plane gets no further")
+            }
+            done => done?,
+        }
+        Ok(stage.figures)
+    })
+    .await
+}

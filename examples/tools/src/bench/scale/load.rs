@@ -1,0 +1,119 @@
+//! The load, in the shape of ClusterLoader2's: a namespace for each 100 nodes, with a quarter of its pods in Deployments of 250, a
+//! quarter in those of 30, and the rest in those of 5.
+
+use serde_json::{Value, json};
+
+use super::objects::{IMAGE, SIMULATED};
+
+/// Beside that of the DaemonSet.
+const PODS_PER_NODE: usize = 29;
+/// The completions of each namespace's Jobs.
+pub(super) const JOBS: [usize; 2] = [5, 30];
+
+/// A Deployment with a ConfigMap and a Secret. Every second has a Service; every tenth mounts the two, and every tenth is updated.
+pub(super) struct App {
+    pub(super) namespace: String,
+    number: usize,
+    pub(super) replicas: usize,
+}
+
+pub(super) fn namespaces(nodes: usize) -> impl Iterator<Item = String> {
+    (0..nodes.div_ceil(100)).map(|number| format!("load-{number}"))
+}
+
+pub(super) fn apps(nodes: usize) -> Vec<App> {
+    let of_namespace = |(at, namespace): (usize, String)| {
+        let sizes = sizes((nodes - 100 * at).min(100) * PODS_PER_NODE).into_iter().enumerate();
+        sizes.map(move |(number, replicas)| App { namespace: namespace.clone(), number, replicas })
+    };
+    namespaces(nodes).enumerate().flat_map(of_namespace).collect()
+}
+
+fn sizes(pods: usize) -> Vec<usize> {
+    let mut sizes = [vec![250; (pods / 4 + 50) / 250], vec![30; pods / 4 / 30]].concat();
+    let rest = pods - sizes.iter().sum::<usize>();
+    sizes.extend((0..rest).step_by(5).map(|made| (rest - made).min(5)));
+    sizes
+}
+
+impl App {
+    fn name(&self) -> String {
+        format!("app{}", self.number)
+    }
+
+    pub(super) fn has_service(&self) -> bool {
+        self.number.is_multiple_of(2)
+    }
+
+    pub(super) fn is_updated(&self) -> bool {
+        self.number.is_multiple_of(10)
+    }
+
+    pub(super) fn path(&self) -> String {
+        format!("/apis/apps/v1/namespaces/{}/deployments/{}", self.namespace, self.name())
+    }
+
+    /// Each with the collection that it is created in.
+    pub(super) fn objects(&self) -> Vec<(String, Value)> {
+        let (name, namespace) = (self.name(), &self.namespace);
+        let core = |plural: &str| format!("/api/v1/namespaces/{namespace}/{plural}");
+        let (metadata, data) =
+            (json!({"name": name, "labels": {"group": "load"}}), json!({"settings": "x".repeat(500)}));
+        let mut all = vec![
+            (core("configmaps"), json!({"metadata": metadata, "data": data})),
+            (core("secrets"), json!({"metadata": metadata, "stringData": data})),
+        ];
+        let service =
+            json!({"metadata": metadata, "spec": {"selector": {"name": name}, "ports": [{"port": 80}]}});
+        all.extend(self.has_service().then(|| (core("services"), service)));
+        let spec = json!({"replicas": self.replicas, "selector": {"matchLabels": {"name": name}}, "template": self.template()});
+        all.push((
+            format!("/apis/apps/v1/namespaces/{namespace}/deployments"),
+            json!({"metadata": metadata, "spec": spec}),
+        ));
+        all
+    }
+
+    fn template(&self) -> Value {
+        let (name, mut template) = (self.name(), template(&self.name(), "first"));
+        if self.number % 10 == 1 {
+            let [config, secret] = ["config", "secret"].map(|kind| format!("{kind}-{name}"));
+            template["spec"]["volumes"] = json!([{"name": config, "configMap": {"name": name}}, {"name": secret, "secret": {"secretName": name}}]);
+            template["spec"]["containers"][0]["volumeMounts"] =
+                json!([{"name": config, "mountPath": "/config"}, {"name": secret, "mountPath": "/secret"}]);
+        }
+        template
+    }
+}
+
+fn template(name: &str, wave: &str) -> Value {
+    let container =
+        json!({"name": "main", "image": IMAGE, "resources": {"requests": {"cpu": "10m", "memory": "10Mi"}}});
+    json!({"metadata": {"labels": {"group": "load", "name": name, "wave": wave}},
+        "spec": {"nodeSelector": {SIMULATED: ""}, "terminationGracePeriodSeconds": 1, "containers": [container]}})
+}
+
+pub(super) fn daemon_set() -> Value {
+    json!({"metadata": {"name": "daemon"}, "spec": {"selector": {"matchLabels": {"name": "daemon"}}, "template": template("daemon", "daemon")}})
+}
+
+pub(super) fn job(completions: usize) -> Value {
+    let name = format!("job{completions}");
+    let mut template = template(&name, "job");
+    template["spec"]["restartPolicy"] = "Never".into();
+    json!({"metadata": {"name": name}, "spec": {"completions": completions, "parallelism": completions, "template": template}})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_size_has_its_pods() {
+        for nodes in [1, 10, 100, 250, 5000] {
+            assert_eq!(apps(nodes).iter().map(|app| app.replicas).sum::<usize>(), nodes * PODS_PER_NODE);
+        }
+        let count = |size| apps(100).iter().filter(|app| app.replicas == size).count();
+        assert_eq!([250, 30, 5].map(count), [3, 24, 286]);
+    }
+}

@@ -1,0 +1,157 @@
+//! What the clients read of objects, and what a kubelet writes.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+/// The label of the simulated nodes, by which pods keep off the node of `cluster` itself.
+pub(super) const SIMULATED: &str = "example.com/simulated";
+pub(super) const IMAGE: &str = "registry.k8s.io/pause:3.10.1";
+
+/// An object of any kind.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+pub(super) struct Object {
+    pub(super) metadata: Metadata,
+    pub(super) spec: Spec,
+    status: Status,
+    pub(super) endpoints: Option<Vec<serde::de::IgnoredAny>>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Metadata {
+    pub(super) name: String,
+    pub(super) namespace: String,
+    pub(super) uid: String,
+    resource_version: String,
+    pub(super) deletion_timestamp: Option<String>,
+    pub(super) labels: Labels,
+    pub(super) r#continue: String,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+pub(super) struct Labels {
+    /// Only the pods of the load have one: `first`, `second`, `daemon` or `job`.
+    pub(super) wave: String,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Spec {
+    pub(super) node_name: String,
+    pub(super) volumes: Vec<Volume>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Volume {
+    /// A pod's ConfigMap and Secret are named like their volumes, after `config-` and `secret-`.
+    pub(super) name: String,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Status {
+    phase: String,
+    conditions: Vec<Condition>,
+}
+
+#[derive(Deserialize)]
+struct Condition {
+    r#type: String,
+    status: String,
+}
+
+impl Metadata {
+    pub(super) fn revision(&self) -> u64 {
+        self.resource_version.parse().unwrap_or_default()
+    }
+}
+
+impl Object {
+    pub(super) fn is_ready(&self) -> bool {
+        self.status
+            .conditions
+            .iter()
+            .any(|condition| condition.r#type == "Ready" && condition.status == "True")
+    }
+
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.status.phase == "Succeeded"
+    }
+}
+
+pub(super) fn node_name(number: usize) -> String {
+    format!("node-{number}")
+}
+
+fn now() -> String {
+    jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
+pub(super) fn node(number: usize) -> Value {
+    let (name, zone) = (node_name(number), format!("zone-{}", number % 3));
+    let labels = json!({SIMULATED: "", "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "topology.kubernetes.io/zone": zone});
+    json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}, "status": node_status(number)})
+}
+
+pub(super) fn node_status(number: usize) -> Value {
+    let (now, [.., high, low]) = (now(), number.to_be_bytes());
+    let conditions = [("MemoryPressure", "False"), ("DiskPressure", "False"), ("PIDPressure", "False"), ("Ready", "True")].map(|(name, status)| {
+        json!({"type": name, "status": status, "reason": format!("Kubelet{name}"), "message": "as the kubelet has found it",
+            "lastHeartbeatTime": now, "lastTransitionTime": now})
+    });
+    let room = json!({"cpu": "16", "memory": "64Gi", "ephemeral-storage": "100Gi", "pods": "110"});
+    json!({"capacity": room, "allocatable": room, "conditions": conditions,
+        "addresses": [{"type": "InternalIP", "address": format!("198.18.{high}.{low}")}],
+        "images": [{"names": [IMAGE], "sizeBytes": 320_448}],
+        "nodeInfo": {"architecture": "amd64", "operatingSystem": "linux", "kubeletVersion": "v1.34.0"}})
+}
+
+pub(super) fn lease(name: &str, uid: &str, revision: Option<u64>) -> Value {
+    let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.6fZ").to_string();
+    json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+        "metadata": {"name": name, "resourceVersion": revision.map(|revision| revision.to_string()),
+            "ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": name, "uid": uid}]},
+        "spec": {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": now}})
+}
+
+/// The patch for a pod that runs, or that of a Job that has run.
+pub(super) fn pod_status(pod: &Object, address: &str) -> Value {
+    let (now, runs) = (now(), pod.metadata.labels.wave != "job");
+    let ready = if runs { "True" } else { "False" };
+    let conditions = [
+        ("PodReadyToStartContainers", ready),
+        ("Initialized", "True"),
+        ("Ready", ready),
+        ("ContainersReady", ready),
+    ]
+    .map(|(name, status)| json!({"type": name, "status": status, "lastTransitionTime": now}));
+    let (phase, state) = match runs {
+        true => ("Running", json!({"running": {"startedAt": now}})),
+        false => (
+            "Succeeded",
+            json!({"terminated": {"exitCode": 0, "reason": "Completed", "startedAt": now, "finishedAt": now}}),
+        ),
+    };
+    let id = pod.metadata.uid.replace('-', "").repeat(2);
+    let container = json!({"name": "main", "ready": runs, "started": runs, "restartCount": 0, "state": state, "image": IMAGE,
+        "imageID": "registry.k8s.io/pause@sha256:278fb9dbcca9518083ad1e11276933a2e96f23de604a3a08cc3c80002767d24c",
+        "containerID": format!("containerd://{id}")});
+    json!({"status": {"phase": phase, "podIP": address, "podIPs": [{"ip": address}], "startTime": now, "conditions": conditions,
+        "containerStatuses": [container]}})
+}
+
+pub(super) fn started(pod: &Object) -> Value {
+    let (Metadata { name, namespace, uid, .. }, now) = (&pod.metadata, now());
+    json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{name}.started")}, "type": "Normal", "reason": "Started",
+        "involvedObject": {"apiVersion": "v1", "kind": "Pod", "name": name, "namespace": namespace, "uid": uid},
+        "message": "Started container main", "source": {"component": "kubelet", "host": pod.spec.node_name},
+        "firstTimestamp": now, "lastTimestamp": now, "count": 1})
+}
+
+pub(super) fn token_request(pod: &Object) -> Value {
+    let bound =
+        json!({"apiVersion": "v1", "kind": "Pod", "name": pod.metadata.name, "uid": pod.metadata.uid});
+    json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 3607, "boundObjectRef": bound}})
+}
