@@ -8,13 +8,13 @@ use std::sync::Arc;
 use super::NodeId;
 use super::map::CowMap;
 use crate::pod::PodInfo;
-use crate::terms::PodQuery;
+use crate::terms::{Label, PodQuery};
 
-/// The number of placed pods on each node, by the hash of a label. Labels with one hash share an entry.
+/// The number of placed pods on each node, by the hash of a namespace and a label. Labels with one hash share an entry.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Labelled(CowMap<u64, Arc<BTreeMap<NodeId, u32>>>);
 
-pub(super) fn hash(label: (&str, &str)) -> u64 {
+pub(super) fn hash(label: Label<'_>) -> u64 {
     let mut hasher = DefaultHasher::new();
     label.hash(&mut hasher);
     hasher.finish()
@@ -34,7 +34,9 @@ impl Labelled {
     }
 
     fn change(&mut self, node: NodeId, pod: &PodInfo, change: impl Fn(Entry<'_, NodeId, u32>)) {
-        for label in pod.labels().into_iter().flatten().map(|(key, value)| hash((key, value))) {
+        for label in
+            pod.labels().into_iter().flatten().map(|(key, value)| hash((Some(pod.namespace()), key, value)))
+        {
             let mut nodes = self.0.remove(&label).unwrap_or_default();
             change(Arc::make_mut(&mut nodes).entry(node));
             if !nodes.is_empty() {
@@ -43,9 +45,12 @@ impl Labelled {
         }
     }
 
-    /// The nodes that may have a matching pod, by the query's rarest label; `None` if it demands none.
+    /// The nodes that may have a matching pod, by the query's rarest label; `None` if it demands none within one namespace.
     pub(super) fn nodes(&self, query: &PodQuery) -> Option<Vec<NodeId>> {
-        let found = query.demanded().map(|label| self.0.get(&hash(label)));
+        let found = query
+            .demanded()
+            .filter(|(namespace, ..)| namespace.is_some())
+            .map(|label| self.0.get(&hash(label)));
         let rarest = found.min_by_key(|nodes| nodes.map_or(0, |nodes| nodes.len()))?;
         Some(rarest.into_iter().flat_map(|nodes| nodes.keys().copied()).collect())
     }

@@ -130,13 +130,13 @@ impl Tallies {
         }
     }
 
-    /// The tallies whose queries may match a pod with these labels, each once.
-    fn candidates<'a>(
-        &'a self,
-        labels: Option<&'a BTreeMap<String, String>>,
-    ) -> impl Iterator<Item = (u32, &'a Arc<Tally>)> {
-        let labelled = labels.into_iter().flatten().flat_map(|(key, value)| {
-            let label = (key.as_str(), value.as_str());
+    /// The tallies whose queries may match a pod, each once.
+    fn candidates<'a>(&'a self, pod: &'a PodInfo) -> impl Iterator<Item = (u32, &'a Arc<Tally>)> {
+        let labels = pod.labels().into_iter().flatten().filter(|_| self.all.len() > 0);
+        let labels = labels.flat_map(|(key, value)| {
+            [Some(pod.namespace()), None].map(|namespace| (namespace, &**key, &**value))
+        });
+        let labelled = labels.flat_map(|label| {
             let ids = self.by_label.get(&hash(label)).map_or(&[][..], |ids| ids);
             let known = ids.iter().filter_map(|id| Some((*id, self.get(*id)?)));
             known.filter(move |(_, tally)| tally.key.query.anchor() == Some(label))
@@ -186,7 +186,7 @@ impl Snapshot {
     /// `factor` gives its relation.
     pub(crate) fn sums_of_others(&self, pod: &PodInfo, factor: impl Fn(Role) -> i64) -> Vec<Sums> {
         let mut sums = Vec::new();
-        for (_, tally) in self.tallies.candidates(pod.labels()) {
+        for (_, tally) in self.tallies.candidates(pod) {
             let factor =
                 if tally.total == 0 && tally.key.role != Role::Inclined { 0 } else { factor(tally.key.role) };
             if factor != 0 && tally.key.role != Role::Matching && self.selects(&tally.key.query, pod) {
@@ -248,10 +248,14 @@ impl Snapshot {
         id
     }
 
+    /// The nodes that may have a pod that a query means.
+    pub(crate) fn nodes_with(&self, query: &PodQuery) -> Vec<NodeId> {
+        self.labelled.nodes(query).unwrap_or_else(|| self.nodes().map(|node| node.id()).collect())
+    }
+
     fn count_from_scratch(&self, tally: &mut Tally) {
         let Some(topology) = self.topologies.get(tally.topology) else { return };
-        let all = || self.nodes().map(|node| node.id()).collect();
-        for node in self.labelled.nodes(&tally.key.query).unwrap_or_else(all) {
+        for node in self.nodes_with(&tally.key.query) {
             let Some(slot) = topology.slot(node) else { continue };
             let matching =
                 self.view(node).pods().iter().filter(|pod| self.selects(&tally.key.query, pod)).count();
@@ -285,7 +289,7 @@ impl Snapshot {
     pub(super) fn tally_pod(&mut self, node: NodeId, pod: &PodInfo, own: &[(u32, i64)], sign: i64) {
         let matching: Vec<u32> = self
             .tallies
-            .candidates(pod.labels())
+            .candidates(pod)
             .filter(|(_, tally)| tally.key.role == Role::Matching && self.selects(&tally.key.query, pod))
             .map(|(id, _)| id)
             .collect();

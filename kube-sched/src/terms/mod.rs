@@ -6,6 +6,7 @@ mod pod_query;
 mod pod_terms;
 
 pub use label_query::LabelQuery;
+pub(crate) use pod_query::Label;
 pub use pod_query::{PodQuery, PodTerm};
 pub(crate) use pod_terms::spread_query;
 pub use pod_terms::{Inclusion, PodTerms, Role, SpreadConstraint, TallyKey, Term, WeightedTerm};

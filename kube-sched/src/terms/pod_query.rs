@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use super::LabelQuery;
 
+/// A namespace, or any; a key; a value.
+pub(crate) type Label<'a> = (Option<&'a str>, &'a str, &'a str);
+
 /// Pods with certain labels in certain namespaces.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PodTerm {
@@ -45,13 +48,19 @@ pub struct PodQuery {
 
 impl PodQuery {
     /// A label that every matching pod carries, if there is one that shows from the query.
-    pub(crate) fn anchor(&self) -> Option<(&str, &str)> {
+    pub(crate) fn anchor(&self) -> Option<Label<'_>> {
         self.demanded().next()
     }
 
-    /// All such labels.
-    pub(crate) fn demanded(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.terms.iter().filter_map(|term| term.labels.as_ref()).flat_map(LabelQuery::demanded)
+    /// All such labels. The same workload is often in many namespaces, so a label has the namespace if the query names just one.
+    pub(crate) fn demanded(&self) -> impl Iterator<Item = Label<'_>> {
+        self.terms.iter().flat_map(|term| {
+            let namespace = match (term.namespaces.as_slice(), &term.namespace_query) {
+                ([only], None) => Some(&**only),
+                _ => None,
+            };
+            term.labels.iter().flat_map(LabelQuery::demanded).map(move |(key, value)| (namespace, key, value))
+        })
     }
 
     /// Whether the labels of namespaces decide which pods match.

@@ -53,9 +53,30 @@ impl<'a> Exclusion<'a> {
             && (constraint.node_taints == Inclusion::Ignore || tolerated())
     }
 
-    /// Counts by domain for the constraint with a certain place in the list.
+    /// Counts by domain for one of the constraints.
     pub(super) fn tally(
         &self,
+        snapshot: &Snapshot,
+        constraints: &Constraints<'_>,
+        constraint: &SpreadConstraint,
+    ) -> Option<Tallied> {
+        self.tally_of(snapshot.nodes(), snapshot, constraints, constraint)
+    }
+
+    /// Its counts alone, for which nodes without such pods need not be looked at.
+    pub(super) fn counts(
+        &self,
+        snapshot: &Snapshot,
+        constraints: &Constraints<'_>,
+        constraint: &SpreadConstraint,
+    ) -> Option<Counts> {
+        let nodes = std::iter::once_with(|| snapshot.nodes_with(&constraint.query)).flatten();
+        Some(self.tally_of(nodes.map(|node| snapshot.view(node)), snapshot, constraints, constraint)?.counts)
+    }
+
+    fn tally_of<'s>(
+        &self,
+        nodes: impl Iterator<Item = NodeView<'s>>,
         snapshot: &Snapshot,
         constraints: &Constraints<'_>,
         constraint: &SpreadConstraint,
@@ -77,7 +98,7 @@ impl<'a> Exclusion<'a> {
         let (slots, bound) = snapshot.domains(&constraint.topology)?;
         let by_node = snapshot.counts(&constraint.by_node())?;
         let mut by_domain: Vec<Option<i64>> = vec![None; bound];
-        for node in snapshot.nodes().filter(|node| complete(*node) && self.includes(constraint, *node)) {
+        for node in nodes.filter(|node| complete(*node) && self.includes(constraint, *node)) {
             let domain = (slots.at(node.id().index()) as usize).checked_sub(1);
             if let Some(count) = domain.and_then(|domain| by_domain.get_mut(domain)) {
                 *count = Some(count.unwrap_or_default() + by_node.at(node.id()).unwrap_or_default());

@@ -38,7 +38,7 @@ impl Score for PodTopologySpread {
                 (snapshot.counts(&constraint.by_node())?, judged.len())
             } else {
                 let domains = distinct(&inside, &judged);
-                (exclusion.tally(snapshot, &constraints, constraint)?.counts, domains)
+                (exclusion.counts(snapshot, &constraints, constraint)?, domains)
             };
             Some(Cost { inside, counts, weight: weight(domains), max_skew: constraint.max_skew })
         };
