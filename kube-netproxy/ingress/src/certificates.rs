@@ -57,6 +57,8 @@ pub(crate) struct Certificates {
     /// Of Gateways' listeners.
     listeners: RwLock<Arc<Hosts>>,
     fallback: Option<Arc<CertifiedKey>>,
+    /// Asked in the place of `fallback`.
+    pub(crate) default: RwLock<Option<Arc<dyn ResolvesServerCert>>>,
 }
 
 impl Certificates {
@@ -88,12 +90,12 @@ impl Certificates {
         let named = listeners.get(name.as_ref()).filter(|_| !name.is_empty());
         let named = named.or_else(|| hosts.get(name.as_ref())).or_else(wildcard);
         let named = named.or_else(|| names(&name).find_map(|name| listeners.get(name)));
-        named.cloned().or_else(|| self.fallback.clone())
+        named.cloned().or_else(|| self.fallback.clone().filter(|_| self.default.read().is_none()))
     }
 }
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, client_hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.find(client_hello.server_name())
+        self.find(client_hello.server_name()).or_else(|| self.default.read().as_ref()?.resolve(client_hello))
     }
 }

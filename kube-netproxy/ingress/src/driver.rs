@@ -83,6 +83,13 @@ impl IngressProxy {
         self
     }
 
+    /// Takes the default certificate from `resolver` instead of [`Config::fallback`], so that it can be renewed while the proxy runs.
+    #[must_use]
+    pub fn default_certificate(self, resolver: Arc<dyn rustls::server::ResolvesServerCert>) -> Self {
+        *self.certificates.default.write() = Some(resolver);
+        self
+    }
+
     /// The Secrets that the proxy serves with now: certificates, and the users of basic authentication.
     #[must_use]
     pub fn secrets(&self) -> watch::Receiver<BTreeSet<Key>> {

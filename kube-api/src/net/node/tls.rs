@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kube_api_dial::Verifier;
 use kube_api_pki::pki::Identity;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -28,11 +29,11 @@ impl TlsConnector {
     pub fn new(identity: &Identity, ca_pem: &str) -> Result<Self, TlsError> {
         let pem = |what| move |_| TlsError::Pem { what };
         let mismatch = |error: rustls::Error| TlsError::Mismatch(error.into());
-        let mut roots = rustls::RootCertStore::empty();
-        for ca in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
-            roots.add(ca.map_err(pem("the kubelet CA"))?).map_err(mismatch)?;
-        }
-        if roots.is_empty() {
+        let trusted: Vec<_> = CertificateDer::pem_slice_iter(ca_pem.as_bytes())
+            .collect::<Result<_, _>>()
+            .map_err(pem("the kubelet CA"))?;
+        let verifier = Verifier::new(trusted);
+        if verifier.subjects().is_empty() {
             return Err(TlsError::Pem { what: "the kubelet CA" });
         }
         let cert = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes())
@@ -40,12 +41,8 @@ impl TlsConnector {
         let key =
             PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(pem("the client key"))?;
         let config =
-            rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()
-                .and_then(|builder| {
-                    builder.with_root_certificates(roots).with_client_auth_cert(vec![cert], key)
-                })
-                .map_err(mismatch)?;
+            verifier.client_config().and_then(|builder| builder.with_client_auth_cert(vec![cert], key));
+        let config = config.map_err(mismatch)?;
         Ok(Self { tls: Arc::new(config).into() })
     }
 

@@ -1,15 +1,19 @@
-//! Regular expressions of rules.
+//! Regular expressions of rules, in the syntax of Go and RE2 as other Gateways take them.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
-use regex::{Regex, RegexBuilder};
+use kube_api_compat::regexp;
 
 use super::filter::Unsupported;
 
 /// How rules name this way to compare.
 pub(super) const REGULAR: &str = "RegularExpression";
-/// Bytes that one may take, and as many again while it is used. No text makes it slower than linear.
-const SIZE: usize = 256 * 1024;
+/// Characters and operators with all repetitions written out, which take about 100 bytes each. No text makes one slower than linear.
+const SIZE: usize = 2_500;
+
+/// Shared, so that its automaton is built once.
+pub(super) type Regex = Arc<regexp::Regex>;
 
 /// Gives the expression that a text stands for.
 pub(super) type Compile<'a> = &'a dyn Fn(&str) -> Result<Regex, Unsupported>;
@@ -39,9 +43,10 @@ impl Patterns {
 }
 
 fn compile(text: &str) -> Result<Regex, Unsupported> {
-    let build = |text: &str| {
-        let built = RegexBuilder::new(text).size_limit(SIZE).dfa_size_limit(SIZE).build();
-        built.map_err(|error| format!("invalid or unsupported regular expression: {error}"))
+    let build = |text: &str| match regexp::Regex::new(text) {
+        Ok(regex) if regex.size() <= SIZE => Ok(Arc::new(regex)),
+        Ok(_) => Err("invalid or unsupported regular expression: it is too large".to_owned()),
+        Err(error) => Err(format!("invalid or unsupported regular expression: {error}")),
     };
     // Alone first: a parenthesis too many would end the group around it.
     build(text)?;
@@ -55,9 +60,14 @@ mod tests {
     #[test]
     fn whole_values_are_compared_within_bounds() {
         let mut patterns = Patterns::default();
-        for (text, value, matches) in
-            [("a|b+", "bb", true), ("a|b+", "ab", false), ("a.*", "xa", false), ("", "", true)]
-        {
+        for (text, value, matches) in [
+            ("a|b+", "bb", true),
+            ("a|b+", "ab", false),
+            ("a.*", "xa", false),
+            ("", "", true),
+            (r"[\w-.]+", "a-.", true),
+            (r"\d", "٣", false),
+        ] {
             assert_eq!(patterns.get(text).unwrap().is_match(value), matches, "{text} {value}");
         }
         for wrong in ["(", "a)|(?:b", "(?:a{1000}){1000}"] {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, Method};
 use k8s_openapi::jiff::Timestamp;
-use regex::Regex;
 
 use super::action::Action;
 use super::filter::Unsupported;
 use super::objects::{HttpMatch, Typed};
+use super::pattern::Regex;
 use super::pattern::{Compile, REGULAR};
 use super::route::METHOD;
 

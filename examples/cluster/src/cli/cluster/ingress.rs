@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use kube::Client;
+use kube_api::serve::IdentityFiles;
 use kube_netproxy_ingress::{Config, Identity, IngressProxy, Peers};
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
@@ -63,6 +64,8 @@ pub(super) async fn start(
     };
     parts.spawn("ingress", roster.run(admin.clone(), parts.shutdown.clone()));
     let proxy = IngressProxy::new(control_plane.accounts()(rights::INGRESS), config)?.among(following);
+    let file = |name| control_plane.pki.dir().join(name);
+    let proxy = proxy.default_certificate(IdentityFiles::open(file("ingress.crt"), file("ingress.key"))?);
     let (mut metrics, ready, used) = (Registry::default(), proxy.ready(), proxy.secrets());
     proxy.metrics().register(&mut metrics);
     reports::serve(("ingress", METRICS_PORT), proxy.ready(), metrics, control_plane, parts);
