@@ -20,6 +20,7 @@
 //! ```
 //!
 //! # What it serves
+//! - The API of Kubernetes 1.35, or of a later [`Level`]: [`Builder::level`].
 //! - Kubernetes' stable kinds, custom resources defined by CRDs, and a program's own kinds ([`ApiServer::add_kinds`]).
 //!   All share one code path, with patches, server-side apply, watches, tables, discovery and OpenAPI.
 //! - Aggregated APIs: a service in this process ([`Builder::aggregated`]), or a server behind the Service that an
@@ -51,10 +52,10 @@
 //!   not read costs little.
 //! - Webhooks and aggregated API servers are reached at the cluster IP of their Service, so the host needs a Service
 //!   proxy, or [`Config::dial_endpoints`].
-//! - The only alpha and beta kinds are `MutatingAdmissionPolicy` with its binding (`v1beta1`) and `Workload`
+//! - The only alpha and beta kinds are `MutatingAdmissionPolicy` with its binding (`v1beta1`) and, at 1.35, `Workload`
 //!   (`v1alpha1`), which are enabled, and `StorageVersionMigration` (`v1beta1`), which is disabled:
-//!   [`kinds::Kinds::configured`]. [`FeatureGates`] control fields only: a gate that merely relaxes validation
-//!   upstream, such as `HPAScaleToZero`, does not exist, and no kind needs a gate.
+//!   [`kinds::Kinds::configured_at`]. [`FeatureGates`] control fields only: a gate that merely changes validation
+//!   upstream, such as `HPAScaleToZero`, follows the [`Level`], and no kind needs a gate.
 //! - When a hundred or more watchers want the same events, events in close succession are batched, so that writers keep
 //!   their share of the CPU. The delay is 20 µs for each watcher that a thread has to serve, four times that while
 //!   events keep coming, and 800 ms at most.
@@ -87,7 +88,7 @@
 //! - So that no kubelet gets stuck, a status may have several addresses of one IP family, a duplicate address, and a
 //!   container that runs again.
 //! - The server does not set a volume's `lastPhaseTransitionTime`.
-//! - Restart rules on a sidecar are rejected, as in the release; early builds of 1.35 dropped them.
+//! - At 1.35 restart rules on a sidecar are rejected, as in the release; early builds of it dropped them.
 //! - Unknown fields are reported in alphabetical order, not in the order of the body.
 //!
 //! # The write path
@@ -130,6 +131,7 @@ pub use catalog::{discovery, openapi};
 pub use kube_api_clock::Clock;
 pub use kube_api_kinds::{convert, kinds, table};
 pub use kube_api_pki::{pki, token};
+pub use kube_api_schema::Level;
 pub use kube_api_schema::error::{Error, FieldConflict, Result, Target};
 pub use kube_api_schema::gates::FeatureGates;
 pub use kube_api_schema::{decode, field, patch, schema, selector};

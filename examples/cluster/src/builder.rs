@@ -8,7 +8,7 @@ use kube_api::admission::{Admission, Webhook};
 use kube_api::auth::AuthorizationMode;
 use kube_api::kinds::{Kind, Kinds};
 use kube_api::node::NodeConnector;
-use kube_api::{ApiServer, Clock};
+use kube_api::{ApiServer, Clock, Level};
 use kube_ctrl::ControllerManager;
 use kube_ctrl::runner::{Informers, Reconcile};
 use kube_sched::framework::Plugin;
@@ -60,6 +60,11 @@ impl Builder {
     /// The seed of generated names, UIDs, jitter and the scheduler's ties. Default: names and UIDs are random.
     pub fn seed(self, seed: u64) -> Self {
         Self { seed: Some(seed), ..self }
+    }
+
+    /// The minor version of Kubernetes to serve, see [`kube_api::Builder::level`]. Default: the store's, or 1.35.
+    pub fn level(self, level: Level) -> Self {
+        self.api_server(move |api| api.level(level))
     }
 
     /// Changes the API server's settings.
@@ -205,8 +210,10 @@ impl Builder {
         let config = kube_api::Config { clock, seed, ..self.api.clone() };
         let mut api = ApiServer::builder(store.clone()).config(config);
         if !self.kinds.is_empty() {
-            let kinds = Kinds::builtin().iter().cloned().chain(self.kinds.drain(..).map(Arc::new));
-            api = api.kinds(Arc::new(Kinds::new(kinds)));
+            let own = Vec::from_iter(self.kinds.drain(..).map(Arc::new));
+            api = api.kinds_at(move |level| {
+                Ok(Arc::new(Kinds::new(Kinds::at(level).iter().chain(&own).cloned())))
+            });
         }
         let api = api.authorization([AuthorizationMode::Node, AuthorizationMode::Rbac]);
         let api = self.api_server.drain(..).fold(api, |api, change| change(api));

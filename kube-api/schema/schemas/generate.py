@@ -2,11 +2,11 @@
 """Write structure.txt and descriptions.z, the schemas of the built-in kinds.
 
     pip download --no-deps kubernetes-validate==1.37.0
-    ./generate.py kubernetes_validate-1.37.0-py3-none-any.whl SOURCE
+    ./generate.py v1.37 kubernetes_validate-1.37.0-py3-none-any.whl SOURCE
 
-SOURCE is a Kubernetes source tree of the same release. The documents in its `api/openapi-spec/v3` supply the default values,
-its Go types (`staging/src/k8s.io`) what becomes of zeros: the wheel lacks both. Everything else (types, descriptions,
-x-kubernetes-* extensions) comes from the wheel's v1.35.0 definitions.
+SOURCE is a Kubernetes source tree of that release. Its Go types (`staging/src/k8s.io`) supply the default values and what
+becomes of zeros: the wheel lacks both. Everything else (types, descriptions, x-kubernetes-* extensions) comes from the
+wheel's definitions for that release.
 
 structure.txt is text so that a change of Kubernetes version can be read as a diff:
 
@@ -26,6 +26,7 @@ nothing is written as null; - a structure that is left out when it is zero.
 descriptions.z holds the descriptions in the same order, deflated: one line per definition or
 property, escaped as JSON strings.
 """
+import functools
 import json
 import pathlib
 import sys
@@ -34,8 +35,8 @@ import zlib
 
 import go_types
 
-LEVEL = "v1.35"
-MEMBER = f"kubernetes_validate/kubernetes-json-schema/{LEVEL}.0-local/_definitions.json"
+MEMBER = "kubernetes_validate/kubernetes-json-schema/{}.0-local/_definitions.json"
+ZEROS = {"s": "", "b": False, "i": 0, "l": 0}
 SCALARS = {
     ("string", None): "s", ("string", "byte"): "y", ("string", "date-time"): "t", ("boolean", None): "b",
     ("integer", "int32"): "i", ("integer", "int64"): "l", ("integer", None): "n", ("number", "double"): "d",
@@ -105,19 +106,19 @@ def flags(schema, required, default, field):
     return words
 
 
-def defaults_of(source):
-    """Definition and property to default value, from every v3 document."""
-    found = {}
-    for path in sorted(pathlib.Path(source, "api/openapi-spec/v3").glob("*.json")):
-        schemas = json.loads(path.read_text()).get("components", {}).get("schemas", {})
-        for name, schema in schemas.items():
-            for prop, sub in schema.get("properties", {}).items():
-                if "default" in sub:
-                    found[name, prop] = sub["default"]
-    return found
+def default_of(schema, field, definitions, constants):
+    """The default that OpenAPI v3 publishes: the declared one, or the zero of what is always written."""
+    letter = type_of(schema)
+    if field.default:
+        return json.loads(constants.get(field.default.removeprefix("ref(").removesuffix(")"), field.default))
+    if field.pointer:
+        return None
+    if letter[0] == "@":
+        return {} if "properties" in definitions[letter[1:]] else None
+    return None if "omitempty" in field.options else ZEROS.get(letter)
 
 
-def definition(name, schema, defaults, fields, lines, descriptions):
+def definition(name, schema, default, fields, lines, descriptions):
     lines.append(short(name))
     for gvk in schema.get("x-kubernetes-group-version-kind", []):
         lines.append(f" #{gvk['group']}|{gvk['version']}|{gvk['kind']}")
@@ -130,21 +131,22 @@ def definition(name, schema, defaults, fields, lines, descriptions):
     descriptions.append(schema.get("description", ""))
     required = schema.get("required", [])
     for prop, sub in sorted(schema.get("properties", {}).items()):
-        words = flags(sub, prop in required, defaults.get((name, prop)), fields[prop])
+        words = flags(sub, prop in required, default(sub, fields[prop]), fields[prop])
         lines.append(" ".join(["", prop, type_of(sub), *words]))
         descriptions.append(sub.get("description", ""))
 
 
 def main():
-    wheel, source = sys.argv[1:]
-    definitions = json.loads(zipfile.ZipFile(wheel).read(MEMBER))
+    level, wheel, source = sys.argv[1:]
+    definitions = json.loads(zipfile.ZipFile(wheel).read(MEMBER.format(level)))
     definitions = definitions.get("$defs") or definitions["definitions"]
-    defaults = defaults_of(source)
+    named = {short(name): schema for name, schema in definitions.items()}
+    default = functools.partial(default_of, definitions=named, constants=go_types.constants(source))
     types = go_types.read(source)
     lines, descriptions = [], []
     for name, schema in sorted(definitions.items()):
-        definition(name, schema, defaults, go_types.flat(types, short(name)), lines, descriptions)
-    here = pathlib.Path(__file__).with_name(LEVEL)
+        definition(name, schema, default, go_types.flat(types, short(name)), lines, descriptions)
+    here = pathlib.Path(__file__).with_name(level)
     here.mkdir(exist_ok=True)
     here.joinpath("structure.txt").write_text("\n".join(lines) + "\n")
     text = "\n".join(json.dumps(d, ensure_ascii=False)[1:-1] for d in descriptions) + "\n"

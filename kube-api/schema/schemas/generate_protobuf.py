@@ -1,22 +1,24 @@
 #!/usr/bin/env python3
 """Write protobuf.txt: how each API type is written in protobuf, and which JSON field a field is.
 
-    ./generate_protobuf.py SOURCE v1.35/structure.txt > v1.35/protobuf.txt
+    ./generate_protobuf.py v1.35=SOURCE v1.36=SOURCE v1.37=SOURCE > protobuf.txt
 
-SOURCE is a Kubernetes source tree: its `generated.proto` files say which number and type a field has, its Go types how the field is
-called in JSON and what becomes of a zero. There is a line for each message that an object of a kind in structure.txt may hold:
+SOURCE is the Kubernetes source tree of a level: its `generated.proto` files say which number and type a field has, its Go types how the field is
+called in JSON and what becomes of a zero. There is a line for each message that an object of a kind at any level may hold:
 
     core.v1 v1                             the messages that follow, and the apiVersion of the kinds among them
      Pod! 1:metadata/meta.v1.ObjectMeta    a message, ! if it is a kind; then its fields by number
 
 A field is its number, a mark, its name in JSON and its type, which is left out for a string. A message's package is left out if it is
 the same. Marks: `:` is always written in protobuf, and left out of JSON if it is zero; `+` is always written, in JSON too; `*` lies
-behind a pointer: nothing is not zero; `>` is always written, and its fields lie flat in the JSON object.
+behind a pointer: nothing is not zero; `>` is always written, and its fields lie flat in the JSON object. A field that only
+some levels have ends in the first and the last of their minor versions, as in `@36-37`; it is written only if it is there.
 
 Types: s string, b boolean, i integer, d double, y bytes, [T list, {T map from strings; and messages that are no objects in JSON: q
 quantity, x int-or-string, t time, u time with microseconds, j any JSON, w list of strings, a schema or several, o schema or boolean,
 p schema or list of strings.
 """
+import collections
 import pathlib
 import re
 import sys
@@ -120,10 +122,10 @@ def group(source, package):
     return f"{name}/{version}" if name else version
 
 
-def main():
-    source = sys.argv[1]
+def written(level, source):
+    """The messages of one level."""
     writer = Writer(source)
-    for line in pathlib.Path(sys.argv[2]).read_text().splitlines():
+    for line in pathlib.Path(__file__).with_name(level).joinpath("structure.txt").read_text().splitlines():
         if not line.startswith(" "):
             name = line
         elif line.startswith(" #"):
@@ -132,10 +134,37 @@ def main():
                 writer.add(name)
     for name in OTHERS:
         writer.add(name)
-    for package, lines in sorted(writer.packages.items()):
-        print(package, group(source, package))
-        for _, line in sorted(lines.items()):
-            print("", line)
+    return writer.packages
+
+
+def merged(lines):
+    """One line for a message, from its line at each minor version that has it. A number is never used again for another field."""
+    minors = collections.defaultdict(list)
+    for minor, line in lines.items():
+        name, *words = line.split()
+        for word in words:
+            minors[word].append(minor)
+    words = sorted(minors, key=number)
+    assert len(words) == len(set(map(number, words))), words
+    limits = lambda have: "" if len(have) == len(lines) else f"@{have[0]}-{have[-1]}"
+    return " ".join([name, *(word + limits(minors[word]) for word in words)])
+
+
+def number(word):
+    return int(re.match(r"\d+", word)[0])
+
+
+def main():
+    groups, packages = {}, collections.defaultdict(lambda: collections.defaultdict(dict))
+    for level, source in (argument.split("=") for argument in sys.argv[1:]):
+        for package, lines in written(level, source).items():
+            groups[package] = group(source, package)
+            for name, line in lines.items():
+                packages[package][name][level.split(".")[1]] = line
+    for package, lines in sorted(packages.items()):
+        print(package, groups[package])
+        for name in sorted(lines):
+            print("", merged(lines[name]))
 
 
 if __name__ == "__main__":

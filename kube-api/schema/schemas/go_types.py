@@ -16,11 +16,15 @@ TAG = re.compile(r'(json|protobuf):"([^"]*)"')
 
 
 class Field:
-    """One field: its Go type, its JSON name with options, and its protobuf number if it has one, and the feature gates that its comment names."""
+    """One field: its Go type, its JSON name with options, its protobuf number if it has one, and the markers of its comment."""
 
-    def __init__(self, go, tags, gates):
-        self.go, self.gates = go, gates
+    def __init__(self, go, tags, markers):
+        self.go = go
+        self.gates = [gate for key, value in markers if key == "featureGate" for gate in value.split(",")]
+        self.default = dict(markers).get("default")
         self.name, *self.options = tags["json"].split(",")
+        if not self.name:
+            self.options.append("inline")
         number = re.search(r",(\d+),", tags.get("protobuf", ""))
         self.number = number and number[1]
 
@@ -50,8 +54,14 @@ def read(source):
     return types
 
 
+def constants(source):
+    """The name of a constant of the core group to its text."""
+    text = pathlib.Path(source, STAGING, "api/core/v1/types.go").read_text()
+    return dict(re.findall(r'^\s+(\w+) +\w* *= (".*")$', text, re.M))
+
+
 def structs(path, package, types):
-    current, gates = None, []
+    current, markers = None, []
     for line in path.read_text().splitlines():
         if start := re.match(r"^(?:type\s+|\t)(\w+) struct \{", line):
             current = types.setdefault(f"{package}.{start[1]}", [])
@@ -59,13 +69,13 @@ def structs(path, package, types):
             types[f"{package}.{same[1]}"] = f"{package.rsplit('.', 1)[0]}.v1.{same[2]}"
         elif line.startswith("}"):
             current = None
-        elif current is not None and (named := re.match(r"\s*// \+featureGate=(\S+)", line)):
-            gates += named[1].split(",")
+        elif current is not None and (named := re.match(r"\s*// \+(\w+)=(.*\S)", line)):
+            markers.append(named.groups())
         elif current is not None and (field := FIELD.match(line)):
             tags = dict(TAG.findall(field[3]))
             if "json" in tags:
-                current.append(Field(field[2], tags, gates))
-            gates = []
+                current.append(Field(field[2], tags, markers))
+            markers = []
 
 
 def flat(types, name):

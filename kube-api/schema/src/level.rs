@@ -1,17 +1,112 @@
-//! The minor version of Kubernetes that is served, and its tables. The next one is another folder in `schemas/`, and its number here.
+//! The minor versions of Kubernetes that can be served, and their tables. The next one is another folder in `schemas/`, a column
+//! of `gates.txt` and a row here.
 
-macro_rules! level {
-    ($minor:literal) => {
-        pub const MINOR: u8 = $minor;
-        pub const VERSION: &str = concat!("v1.", $minor, ".0");
-        pub(crate) const STRUCTURE: &str = include_str!(concat!("../schemas/v1.", $minor, "/structure.txt"));
-        pub(crate) const PROTOBUF: &str = include_str!(concat!("../schemas/v1.", $minor, "/protobuf.txt"));
-        pub const DEFAULTS: &str = include_str!(concat!("../schemas/v1.", $minor, "/defaults.txt"));
-        pub(crate) const GATES: &str = include_str!(concat!("../schemas/v1.", $minor, "/gates.txt"));
-        pub const ROLES: &str = include_str!(concat!("../schemas/v1.", $minor, "/roles.txt"));
-        pub(crate) const DESCRIPTIONS: &[u8] =
-            include_bytes!(concat!("../schemas/v1.", $minor, "/descriptions.z"));
+use std::fmt;
+use std::str::FromStr;
+
+use crate::error::Error;
+
+/// A minor version of Kubernetes whose API is served: its kinds, fields, feature gates, validation and default roles.
+///
+/// ```
+/// use kube_api_schema::Level;
+/// assert_eq!("1.36".parse::<Level>()?, Level::V1_36);
+/// assert_eq!(Level::default().version(), "v1.35.0");
+/// # Ok::<(), kube_api_schema::error::Error>(())
+/// ```
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[doc(alias = "emulated_version")]
+#[non_exhaustive]
+pub enum Level {
+    /// Kubernetes 1.35: that of a program, and of a store, that names no level.
+    #[default]
+    V1_35,
+    /// Kubernetes 1.36.
+    V1_36,
+    /// Kubernetes 1.37.
+    V1_37,
+}
+
+/// The files of one level.
+pub(crate) struct Tables {
+    minor: u8,
+    version: &'static str,
+    pub(crate) structure: &'static str,
+    pub(crate) descriptions: &'static [u8],
+    /// In addition to those of the levels below, as are the roles.
+    defaults: &'static str,
+    roles: &'static str,
+}
+
+macro_rules! tables {
+    ($minor:literal, $defaults:expr) => {
+        Tables {
+            minor: $minor,
+            version: concat!("v1.", $minor, ".0"),
+            structure: include_str!(concat!("../schemas/v1.", $minor, "/structure.txt")),
+            descriptions: include_bytes!(concat!("../schemas/v1.", $minor, "/descriptions.z")),
+            defaults: $defaults,
+            roles: include_str!(concat!("../schemas/v1.", $minor, "/roles.txt")),
+        }
     };
 }
 
-level!(35);
+pub(crate) const COUNT: usize = Level::ALL.len();
+static TABLES: [Tables; COUNT] = [
+    tables!(35, include_str!("../schemas/v1.35/defaults.txt")),
+    tables!(36, ""),
+    tables!(37, include_str!("../schemas/v1.37/defaults.txt")),
+];
+
+impl Level {
+    /// Every level, the oldest first.
+    pub const ALL: &[Self] = &[Self::V1_35, Self::V1_36, Self::V1_37];
+    /// The newest level. It rises with the releases of this crate.
+    pub const LATEST: Self = Self::ALL[COUNT - 1];
+
+    /// The minor version, such as 37.
+    pub const fn minor(self) -> u8 {
+        self.tables().minor
+    }
+
+    /// The version as `/version` reports it, such as `v1.37.0`.
+    pub const fn version(self) -> &'static str {
+        self.tables().version
+    }
+
+    /// The paragraphs of `defaults.txt` that hold at this level.
+    #[doc(hidden)]
+    pub fn defaults(self) -> impl Iterator<Item = &'static str> {
+        TABLES[..=self as usize].iter().flat_map(|tables| tables.defaults.split("\n\n"))
+    }
+
+    /// The lines of `roles.txt` that hold at this level.
+    #[doc(hidden)]
+    pub fn roles(self) -> impl Iterator<Item = &'static str> {
+        let lines = TABLES[..=self as usize].iter().flat_map(|tables| tables.roles.lines());
+        lines.filter(|line| !line.starts_with('#'))
+    }
+
+    pub(crate) const fn tables(self) -> &'static Tables {
+        &TABLES[self as usize]
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "1.{}", self.minor())
+    }
+}
+
+impl FromStr for Level {
+    type Err = Error;
+
+    /// Reads `1.37` or `v1.37`.
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let number = text.strip_prefix('v').unwrap_or(text);
+        Self::ALL.iter().copied().find(|level| level.to_string() == number).ok_or_else(|| {
+            let known = Vec::from_iter(Self::ALL.iter().map(Self::to_string)).join(", ");
+            Error::bad_request(format!("unsupported version {text:?}: expected one of {known}"))
+        })
+    }
+}

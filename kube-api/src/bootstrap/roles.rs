@@ -36,7 +36,7 @@ pub(crate) async fn reconcile(registry: &Registry, namespaces: &Namespaces) -> R
         registry.catalog().resource("storagemigration.k8s.io", "storageversionmigrations").is_some();
     let is_wanted =
         |made: &Default| migrates || made.name != "system:controller:storage-version-migrator-controller";
-    let writes = defaults().into_iter().filter(is_wanted).filter_map(|made| {
+    let writes = defaults(registry.level()).into_iter().filter(is_wanted).filter_map(|made| {
         let key = (made.plural, made.namespace.clone(), made.name.clone());
         let change = match stored.get(&key) {
             Some(found) => change(found, &made.object)?,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache;
 use kube_api_storage::cache::{Cache, Filter};
@@ -70,6 +71,10 @@ impl Reader {
         }
         let prefix = keys::prefix(kind, namespace);
         Ok(Filter { kind: Arc::clone(cache.kind()), prefix, labels: options.labels.clone(), fields })
+    }
+
+    pub(crate) fn level(&self) -> Level {
+        self.config.feature_gates.level()
     }
 
     /// What is served now.

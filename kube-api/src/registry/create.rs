@@ -126,14 +126,14 @@ impl Registry {
         let shown = self.admit_new(addressed, &mut object, owners, options).await?;
         let subject = &named(addressed, &object);
         let (kind, review) = (&subject.kind, subject.review(Operation::Create, options.dry_run));
-        self.dropped.apply(&kind.schema, &mut object, None);
+        let mut warnings = self.dropped.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
         Form::of(kind).validate(&subject.name, || kind.validate(&object))?;
         self.admission.check(&*self.reader, &review, Some(&object), None, &shown).await?;
         if given_version(&object).is_some() {
             return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
         }
-        let mut warnings = kind.warnings(&object);
+        warnings.extend(kind.warnings(&object));
         warnings.extend(self.admission.advice(&*self.reader, &review, &object, None).await?);
         let claim = self.allocate(subject, &mut object, None, options.dry_run).await?;
         let decided = Decided {

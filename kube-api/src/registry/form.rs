@@ -29,7 +29,8 @@ impl<'k> Form<'k> {
     }
 
     pub(crate) fn of_part(part: &'k Subresource) -> Result<Self> {
-        let schema = part.schema().ok_or(Error::MethodNotAllowed)?;
+        // All that later levels add to these is a token's `attestations`, which is not implemented and so stays unknown.
+        let schema = part.schema(kube_api_schema::Level::V1_35).ok_or(Error::MethodNotAllowed)?;
         Ok(Self { group: &part.group, version: &part.version, kind: &part.kind, schema, strategy: None })
     }
 

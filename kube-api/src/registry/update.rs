@@ -123,7 +123,7 @@ impl Registry {
         let mut shown = Shown { managers, old_managers: &owners, is_name_generated: false };
         let review = subject.review(Operation::Update, options.dry_run);
         self.admission.admit(&*self.reader, &review, &mut object, Some(&current), &mut shown).await?;
-        self.dropped.apply(&kind.schema, &mut object, Some(&current));
+        warnings.extend(self.dropped.apply(&kind.schema, &mut object, Some(&current)));
         part.prepare(kind, &mut object, &current);
         Form::of(kind).validate(&subject.name, || part.validate(kind, &object, &current))?;
         self.admission.check(&*self.reader, &review, Some(&object), Some(&current), &shown).await?;

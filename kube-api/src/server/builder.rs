@@ -7,10 +7,12 @@ use std::sync::Arc;
 use http::{Request, Response};
 use kube_api_kinds::kinds::Kinds;
 use kube_api_pki::pki::Identity;
+use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
 use kube_api_storage::config::Config;
 use kube_api_storage::encrypt::{EncryptedStore, Encryption};
+use kube_api_storage::level::Record;
 use kube_api_storage::reload;
 use kube_api_storage::reload::{Reloads, Watched};
 use kube_api_storage::stock::{self, Keys, Translation, Values};
@@ -24,6 +26,7 @@ use super::closing::Closing;
 use super::components::Here;
 use super::heavy::Heavy;
 use super::inflight::InFlight;
+use super::level::Wishes;
 use super::{ApiServer, Inner};
 use crate::bootstrap::advertise::EndpointReconciler;
 use crate::bootstrap::{self, Aggregator, Wanted, part};
@@ -47,7 +50,7 @@ use crate::server::metrics::{MeasuredStore, Metrics};
 pub struct Builder {
     store: Arc<dyn Store>,
     config: Config,
-    kinds: Arc<Kinds>,
+    wishes: Wishes,
     authentication: Authentication,
     authorizer: Option<Arc<dyn Authorizer>>,
     steps: Vec<AuthorizationStep>,
@@ -72,7 +75,7 @@ impl Builder {
         Self {
             store,
             config: Config::default(),
-            kinds: Arc::clone(Kinds::builtin()),
+            wishes: Wishes::default(),
             authentication: Authentication::default(),
             authorizer: None,
             steps: Vec::new(),
@@ -112,11 +115,35 @@ impl Builder {
         self
     }
 
-    /// The kinds that are served from the start, see [`ApiServer::add_kinds`] for others. Default: [`Kinds::builtin`]. Whatever is about a
-    /// kind that is not among them does not happen: without namespaces, objects live in any that somebody names.
+    /// The minor version of Kubernetes to serve. It is recorded in the store, and raises the level of an existing cluster for good:
+    /// a server that asks for less than its cluster has logs a warning and serves the cluster's level. Default: the cluster's
+    /// level, or for an empty store [`Builder::initial_level`].
+    #[doc(alias = "emulated_version")]
     #[must_use]
-    pub fn kinds(mut self, kinds: Arc<Kinds>) -> Self {
-        self.kinds = kinds;
+    pub fn level(mut self, level: Level) -> Self {
+        self.wishes.level = Some(level);
+        self
+    }
+
+    /// The level of a new cluster; an existing one keeps its own. Default: 1.35.
+    #[must_use]
+    pub fn initial_level(mut self, level: Level) -> Self {
+        self.wishes.initial = level;
+        self
+    }
+
+    /// The kinds that are served from the start, see [`ApiServer::add_kinds`] for others. Default: [`Kinds::at`] the server's level,
+    /// which built-in kinds have to be of. Whatever is about a kind that is not among them does not happen: without namespaces,
+    /// objects live in any that somebody names.
+    #[must_use]
+    pub fn kinds(self, kinds: Arc<Kinds>) -> Self {
+        self.kinds_at(move |_| Ok(Arc::clone(&kinds)))
+    }
+
+    /// [`Builder::kinds`] for a program that serves whichever level its store has.
+    #[must_use]
+    pub fn kinds_at(mut self, kinds: impl Fn(Level) -> Result<Arc<Kinds>> + Send + Sync + 'static) -> Self {
+        self.wishes.kinds = Box::new(kinds);
         self
     }
 
@@ -327,8 +354,9 @@ impl Builder {
         ]
     }
 
-    /// Checks that the store can be read whole. That of a stock cluster is from now on seen through its keys; returns whether it is one.
-    async fn survey(&mut self) -> Result<bool> {
+    /// Checks that the store can be read whole, and settles the level. A stock cluster's store is from now on seen through its keys.
+    /// Returns the kinds, and whether it is one.
+    async fn survey(&mut self) -> Result<(Arc<Kinds>, bool)> {
         let keys = Keys::detect(&*self.store, self.stock_prefix.as_deref().unwrap_or(stock::PREFIX)).await?;
         match (&keys, &self.stock_prefix) {
             (Some(keys), _) => self.store = keys.clone().over(Arc::clone(&self.store)),
@@ -338,31 +366,30 @@ impl Builder {
             (None, None) => {}
         }
         self.encryption = self.encryption.take().map(|encryption| encryption.with_keys(keys.clone()));
-        let Self { kinds, encryption, requires_keys, .. } = &*self;
-        Survey {
-            kinds,
-            encryption: encryption.as_ref(),
-            requires_keys: *requires_keys,
-            stock: keys.as_ref(),
-        }
-        .check(&*self.store)
-        .await?;
-        Ok(keys.is_some())
+        let record = Record::read(&*self.store).await?;
+        let level = record.choose(self.wishes.level, self.wishes.initial);
+        self.config.feature_gates = self.config.feature_gates.clone().at(level)?;
+        let (kinds, encryption) = (self.wishes.kinds(level)?, self.encryption.as_ref());
+        let survey =
+            Survey { kinds: &kinds, encryption, requires_keys: self.requires_keys, stock: keys.as_ref() };
+        survey.check(&*self.store).await?;
+        record.raise(&*self.store, level).await?;
+        Ok((kinds, keys.is_some()))
     }
 
     async fn start(mut self) -> Result<ApiServer> {
         self.config.validate()?;
         self.admission.config.validate()?;
-        let is_stock = self.survey().await?;
+        let (kinds, is_stock) = self.survey().await?;
         let clock = self.config.clock;
         let reloads = self.reloads();
         let (plain, calls) = MeasuredStore::over(self.store);
         let encrypted =
             self.encryption.map(|encryption| Arc::new(EncryptedStore::new(Arc::clone(&plain), encryption)));
         let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
-        let store = if is_stock { Values::default().over(store) } else { store };
+        let store = if is_stock { Values::new(self.config.feature_gates.level()).over(store) } else { store };
         let steps = self.admission.first(&self.config);
-        let mut registry = Registry::start(store, self.kinds, self.config, steps);
+        let mut registry = Registry::start(store, kinds, self.config, steps);
         (registry.encrypted, registry.pool.has_bitmap) = (encrypted, is_stock);
         let in_flight = InFlight::new(&registry.config);
         let has_roles = auth::has(&self.steps, AuthorizationMode::Rbac);

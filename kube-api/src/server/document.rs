@@ -2,8 +2,8 @@
 
 use http::{HeaderValue, Response, StatusCode};
 use kube_api_kinds::kinds::GroupVersion;
+use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::level;
 use kube_api_storage::body::Body;
 use kube_api_storage::encode;
 use kube_api_storage::encode::Format;
@@ -43,7 +43,7 @@ impl Inner {
         let parts: Vec<&str> = path.split('/').filter(|s| !s.is_empty()).collect();
         let catalog = self.registry.catalog();
         match parts.as_slice() {
-            ["version"] => Ok(answer::value(StatusCode::OK, &version())),
+            ["version"] => Ok(answer::value(StatusCode::OK, &version(self.registry.level()))),
             ["healthz" | "livez" | "readyz", ..] => Ok(self.health(call, &parts).await),
             ["metrics"] => Ok(self.metrics.response()),
             ["metrics", "slis"] => Ok(self.health_metrics().await),
@@ -154,13 +154,14 @@ fn aggregated(call: &Call, cbor: bool) -> Option<(Format, &'static str)> {
     })
 }
 
-fn version() -> Value {
-    let [minor, before] = [level::MINOR, level::MINOR - 1].map(|minor| minor.to_string());
+/// Upstream names its binary's version and the emulated one. Here both are the level, since charts and clients go by the first.
+fn version(level: Level) -> Value {
+    let [minor, before] = [level.minor(), level.minor() - 1].map(|minor| minor.to_string());
     let processor = std::env::consts::ARCH.replace("x86_64", "amd64").replace("aarch64", "arm64");
     json!({
         "major": "1", "minor": minor, "emulationMajor": "1", "emulationMinor": minor,
         "minCompatibilityMajor": "1", "minCompatibilityMinor": before,
-        "gitVersion": level::VERSION, "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z",
+        "gitVersion": level.version(), "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z",
         "goVersion": "none", "compiler": "rustc", "platform": format!("{}/{processor}", std::env::consts::OS),
     })
 }

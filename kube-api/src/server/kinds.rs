@@ -3,10 +3,16 @@
 use std::sync::Arc;
 
 use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_schema::Level;
 
 use super::ApiServer;
 
 impl ApiServer {
+    /// The minor version of Kubernetes that is served.
+    pub fn level(&self) -> Level {
+        self.0.registry.level()
+    }
+
     /// The kinds that are served now.
     pub fn kinds(&self) -> Arc<Kinds> {
         Arc::clone(&self.0.registry.catalog().kinds)

@@ -100,7 +100,7 @@ impl Metrics {
         let mut metrics = Self::empty();
         metrics.registry.register_collector(Box::new(storage::Storage(Arc::clone(objects))));
         metrics.registry.register_collector(Box::new(calls));
-        metrics.registry.register_collector(Box::new(process::Process));
+        metrics.registry.register_collector(Box::new(process::Process(objects.level())));
         metrics.registry.register_collector(Box::new(objects.admission.reviews.counts.clone()));
         metrics.registry.register_collector(Box::new(outbound::Calls));
         metrics

@@ -16,6 +16,7 @@ mod heavy;
 mod inflight;
 mod input;
 mod kinds;
+mod level;
 mod metrics;
 mod node;
 mod pipe;

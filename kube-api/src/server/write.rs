@@ -4,9 +4,11 @@ use bytes::Bytes;
 use kube_api_kinds::kinds::Part;
 use kube_api_kinds::notes;
 use kube_api_schema::decode::Decoded;
+use kube_api_schema::decode::MediaType;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{given_version, is_deleting};
+use kube_api_schema::schema::FieldValidation;
 use kube_api_storage::request::{Verb, WriteOptions};
 
 use super::Inner;
@@ -31,6 +33,10 @@ pub(super) fn options(call: &Call) -> Result<WriteOptions> {
     let errors = complaints(call, query.text("fieldManager"), query.get("force").is_some());
     let mut options = WriteOptions::of_kind(kind, &query, errors)?;
     notes::keep_options(["fieldManager", "fieldValidation"].map(|key| (key, query.get(key).map(Into::into))));
+    if MediaType::from_content_type(call.content_type()) == Some(MediaType::Protobuf) {
+        // Protobuf has no unknown fields to complain of: a newer client sends those of its own level.
+        options.validation = FieldValidation::Ignore;
+    }
     if options.manager.is_empty() {
         let agent = call.parts.headers.get(http::header::USER_AGENT).and_then(|agent| agent.to_str().ok());
         options.manager = program(agent.unwrap_or_default());

@@ -6,7 +6,7 @@
 //! - [`request`] parses URLs and options, [`user`] is who sent a request, and [`body`] the body of a response.
 //! - [`config`] has the settings of a server.
 //! - `keys` says where an object is stored, `cache` is the watch cache, `encode` writes responses; `survey` checks a store before the
-//!   first write, `stock` translates to upstream's keys and encodings, and `reload` follows configuration files.
+//!   first write, `level` records its level, `stock` translates to upstream's keys and encodings, and `reload` follows configuration files.
 
 pub mod body;
 pub mod config;
@@ -21,6 +21,8 @@ pub mod cache;
 pub mod encode;
 #[doc(hidden)]
 pub mod keys;
+#[doc(hidden)]
+pub mod level;
 #[doc(hidden)]
 pub mod metrics;
 #[doc(hidden)]

@@ -1,14 +1,20 @@
 //! The API server's own validation for static pods, which never pass one.
 
 use k8s_openapi::api::core::v1::Pod;
+use kube_api::Level;
 use kube_api::kinds::Kinds;
 
-/// A [`kube_node::PodValidator`]: refuses what the API server would, before admission.
+/// A [`kube_node::PodValidator`]: refuses what the API server would at both the oldest and the newest level, before admission.
+/// The level of the cluster is not known when static pods start.
 ///
 /// # Errors
 /// The field errors, in the API server's words.
 pub fn validate(pod: &Pod) -> Result<(), String> {
-    let kind = Kinds::builtin().find("", "v1", "pods").ok_or("Pod is not a built-in kind")?;
+    validate_at(Level::default(), pod).or_else(|_| validate_at(Level::LATEST, pod))
+}
+
+fn validate_at(level: Level, pod: &Pod) -> Result<(), String> {
+    let kind = Kinds::at(level).find("", "v1", "pods").ok_or("Pod is not a built-in kind")?;
     let mut object = serde_json::to_value(pod).map_err(|error| error.to_string())?;
     kind.default(&mut object);
     kind.prepare_create(&mut object);

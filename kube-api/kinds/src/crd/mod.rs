@@ -24,6 +24,7 @@ pub mod node;
 mod own;
 mod path;
 mod pattern;
+mod ranges;
 pub mod rows;
 mod rules;
 pub mod shape;

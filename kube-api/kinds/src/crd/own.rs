@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::schema::FieldValidation;
@@ -26,7 +27,7 @@ impl Kind {
             ));
         }
         conditions::settle(&mut crd, &Claims::default(), "");
-        let rows = rows::rows(&crd, |_, _| None);
+        let rows = rows::rows(Level::default(), &crd, |_, _| None);
         if !rows.stored.is_some_and(|stored| rows.served.iter().any(|kind| Arc::ptr_eq(kind, &stored))) {
             return Err(Error::bad_request("the storage version of the CRD has to be served"));
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use kube_api_schema::Level;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
 use kube_api_schema::schema;
@@ -14,7 +15,7 @@ use super::definition::{is_in_condition, is_true, items, precedence, stored_vers
 use super::node::Node;
 use super::path::Path;
 use super::strategy::Custom;
-use super::{columns, rules};
+use super::{columns, ranges, rules};
 use crate::convert::Converter;
 use crate::kinds::{Kind, NameRule, ScalePaths, Scope, SelectableField, StorageKey, Subresource, Text};
 
@@ -33,10 +34,10 @@ pub struct Rows {
 }
 
 /// The rows of an established definition.
-pub fn rows(definition: &Value, webhooks: Webhooks) -> Rows {
+pub fn rows(level: Level, definition: &Value, webhooks: Webhooks) -> Rows {
     let Some(stored) = stored_version(definition) else { return Rows::default() };
     let stored_name = text(stored, "/name");
-    let read = Reading::new(definition, stored, webhooks);
+    let read = Reading::new(level, definition, stored, webhooks);
     let mut rows = Rows::default();
     for version in versions(definition) {
         let (name, is_served) = (text(version, "/name"), is_true(version, "/served"));
@@ -74,10 +75,10 @@ fn published(version: &Value) -> String {
 }
 
 impl Reading {
-    fn new(definition: &Value, stored: &Value, webhooks: Webhooks) -> Self {
+    fn new(level: Level, definition: &Value, stored: &Value, webhooks: Webhooks) -> Self {
         let schemas: Schemas = versions(definition)
             .iter()
-            .map(|version| (api_version(definition, version), Arc::new(node(version))))
+            .map(|version| (api_version(definition, version), Arc::new(node(level, version))))
             .collect();
         let converter = webhooks(definition, &schemas);
         let mut hasher = DefaultHasher::new();
@@ -96,8 +97,14 @@ fn api_version(definition: &Value, version: &Value) -> String {
     format!("{}/{}", text(definition, "/spec/group"), text(version, "/name"))
 }
 
-fn node(version: &Value) -> Node {
-    version.at("/schema/openAPIV3Schema").map_or_else(Node::default, Node::parse)
+fn node(level: Level, version: &Value) -> Node {
+    let Some(schema) = version.at("/schema/openAPIV3Schema") else { return Node::default() };
+    if level < Level::V1_36 {
+        return Node::parse(schema);
+    }
+    let mut schema = schema.clone();
+    ranges::bound(&mut schema);
+    Node::parse(&schema)
 }
 
 fn own(definition: &Value, pointer: &str) -> Text {
@@ -241,6 +248,7 @@ fn outline(group: &str, version: &str, kind: &str) -> SchemaRef {
         unions: Vec::new(),
         preserve_unknown: true,
         line: None,
+        level: Level::default(),
     })
 }
 

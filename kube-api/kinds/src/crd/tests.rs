@@ -26,7 +26,7 @@ fn definition() -> Value {
 
 #[test]
 fn every_served_version_is_a_row() {
-    let rows = rows(&definition(), |_, _| None);
+    let rows = rows(Default::default(), &definition(), |_, _| None);
     let names: Vec<&str> = rows.served.iter().map(|row| row.version.as_ref()).collect();
     assert_eq!(names, ["v1", "v1beta1"]);
     let [stored, other] = rows.served.as_slice() else { panic!("{names:?}") };
@@ -49,7 +49,7 @@ fn read(kind: &Kind, stored: Value) -> Value {
 
 #[test]
 fn stored_objects_are_read_by_the_schema_of_today() {
-    let rows = rows(&definition(), |_, _| None);
+    let rows = rows(Default::default(), &definition(), |_, _| None);
     let stored = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}, "spec": {"old": true}});
     for row in &rows.served {
         let read = read(row, stored.clone());
@@ -60,7 +60,7 @@ fn stored_objects_are_read_by_the_schema_of_today() {
 
 #[test]
 fn the_status_is_written_on_its_own() {
-    let rows = rows(&definition(), |_, _| None);
+    let rows = rows(Default::default(), &definition(), |_, _| None);
     let kind = &rows.served[0];
     let old = json!({"metadata": {"name": "a", "generation": 1, "labels": {"a": "b"}}, "spec": {"size": 1}});
     let mut new =
@@ -81,5 +81,5 @@ fn not_everything_is_said_of_an_object_that_is_all_wrong() {
         json!({"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "integer"}});
     let tags: Vec<usize> = (0..10_000).map(|number| number / 2).collect();
     let object = json!({"spec": {"tags": tags}});
-    assert_eq!(rows(&definition, |_, _| None).served[0].strategy.validate(&object).len(), 1000);
+    assert_eq!(rows(Default::default(), &definition, |_, _| None).served[0].strategy.validate(&object).len(), 1000);
 }

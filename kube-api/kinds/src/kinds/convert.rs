@@ -45,7 +45,7 @@ pub(super) fn to_storage(kind: &Kind, object: &mut Value) {
     let stored = &kind.storage;
     set_version(object, kind.stored_version());
     // What one version leaves out when it is zero, another may write.
-    if let Some(schema) = rows::definition(&stored.group, &stored.version, &kind.kind) {
+    if let Some(schema) = rows::definition(kind.level(), &stored.group, &stored.version, &kind.kind) {
         schema.mend(object);
     }
 }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::NameRule;
 use kube_api_schema::schema::SchemaRef;
@@ -43,8 +44,8 @@ pub struct Subresource {
 impl Subresource {
     /// What the objects that it takes look like.
     #[doc(hidden)]
-    pub fn schema(&self) -> Option<SchemaRef> {
-        rows::definition(&self.group, &self.version, &self.kind)
+    pub fn schema(&self, level: Level) -> Option<SchemaRef> {
+        rows::definition(level, &self.group, &self.version, &self.kind)
     }
 }
 
@@ -136,6 +137,12 @@ impl Kind {
         } else {
             format!("{}.{}", self.plural, self.group)
         }
+    }
+
+    /// The level that a built-in kind is of.
+    #[doc(hidden)]
+    pub fn level(&self) -> Level {
+        self.schema.level
     }
 
     /// Whether objects live in namespaces.

@@ -52,7 +52,7 @@ impl Part {
             Self::Finalizers => own(kind, new, old, "finalizers"),
             Self::Approval => approval::prepare(kind, new, old),
             Self::Resources => {
-                let resized = resize::apply(new, old);
+                let resized = resize::apply(kind.level(), new, old);
                 take(kind, new, old, resized);
             }
         }

@@ -1,5 +1,6 @@
 //! The resources of a pod's containers, which may change while it runs.
 
+use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::Reach;
@@ -22,8 +23,14 @@ fn same_names(new: &[Value], old: &[Value]) -> bool {
 }
 
 /// The old specification with the resources of the new one. Lists with other containers are taken as they are, and refused later.
-pub(super) fn apply(new: &Value, old: &Value) -> Value {
+pub(super) fn apply(level: Level, new: &Value, old: &Value) -> Value {
     let mut spec = old.get("spec").cloned().unwrap_or_default();
+    if let (Value::Object(spec), true) = (&mut spec, level >= Level::V1_36) {
+        match new.at("/spec/resources") {
+            Some(shared) => spec.insert("resources".to_owned(), shared.clone()),
+            None => spec.remove("resources"),
+        };
+    }
     for list in LISTS {
         let (now, then) = (items(new, list), items(old, list));
         let Some(containers) = spec.get_mut(list).and_then(Value::as_array_mut) else { continue };
@@ -51,7 +58,7 @@ pub(super) fn validate(
     old: &Value,
     mut errors: Vec<FieldError>,
 ) -> Vec<FieldError> {
-    let of_pod = |pod: &Value| pod.at("/spec/resources").is_some();
+    let of_pod = |pod: &Value| kind.level() < Level::V1_36 && pod.at("/spec/resources").is_some();
     let mirror = old.at("/metadata/annotations/kubernetes.io~1config.mirror").is_some();
     let never = match () {
         () if of_pod(old) || of_pod(new) => "pods with pod-level resources cannot be resized",
@@ -72,7 +79,7 @@ pub(super) fn validate(
     if running.is_some_and(|status| status.get("resources").is_none()) {
         errors.push(FieldError::forbidden("spec", "Pod running on node without support for resize"));
     }
-    errors.extend(decoded::complaints(kind, new, old, changes));
+    errors.extend(decoded::complaints(kind, new, old, |new, old| changes(kind.level(), new, old)));
     errors
 }
 
@@ -83,8 +90,9 @@ fn quality_of_service(kind: &Kind, pod: &Value) -> String {
     text(&fresh, "/status/qosClass").to_owned()
 }
 
-fn changes(new: &Value, old: &Value) -> Vec<FieldError> {
+fn changes(level: Level, new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
+    container(&mut errors, &new["spec"], &old["spec"], None, "spec.resources");
     for list in LISTS {
         let (now, then) = (items(new, list), items(old, list));
         let path = format!("spec.{list}");
@@ -98,6 +106,7 @@ fn changes(new: &Value, old: &Value) -> Vec<FieldError> {
                 errors.push(FieldError::forbidden(format!("{path}[{at}].name"), detail));
             } else {
                 let sidecar = (list == "initContainers").then(|| text(then, "/restartPolicy") == "Always");
+                let sidecar = sidecar.filter(|is_one| *is_one || level < Level::V1_36);
                 container(&mut errors, now, then, sidecar, &format!("{path}[{at}].resources"));
             }
         }
@@ -105,7 +114,7 @@ fn changes(new: &Value, old: &Value) -> Vec<FieldError> {
     errors
 }
 
-/// `sidecar`: of an init container, whether it goes on while the others run.
+/// `new` and `old` are containers, or specifications of pods. `sidecar`: whether an init container is one, if that matters.
 fn container(errors: &mut Vec<FieldError>, new: &Value, old: &Value, sidecar: Option<bool>, path: &str) {
     if sidecar == Some(false) {
         if FIELDS.iter().any(|field| new.get(field) != old.get(field)) {

@@ -60,7 +60,7 @@ proptest! {
     #[test]
     fn no_object_makes_a_kind_panic(object in value(), other in value()) {
         let now = jiff::Timestamp::UNIX_EPOCH;
-        for kind in Kinds::builtin().iter() {
+        for kind in Kinds::builtin().iter().chain(Kinds::at(kube_api_schema::Level::LATEST).iter()) {
             let (mut new, mut created) = (object.clone(), object.clone());
             let _ = kind.schema.check(&mut new.clone(), &[], FieldValidation::Strict);
             kind.default(&mut new);
@@ -81,7 +81,7 @@ proptest! {
 
     #[test]
     fn defaulting_twice_changes_nothing(object in value()) {
-        for kind in Kinds::builtin().iter() {
+        for kind in Kinds::builtin().iter().chain(Kinds::at(kube_api_schema::Level::LATEST).iter()) {
             let mut once = object.clone();
             kind.default(&mut once);
             let mut twice = once.clone();

@@ -1,5 +1,6 @@
 //! Every built-in kind survives protobuf.
 
+use kube_api_schema::Level;
 use kube_api_schema::protobuf::{decode, encode};
 use kube_api_schema::schema::{Definition, FieldValidation, Schema, Type};
 use serde_json::{Value, json};
@@ -59,7 +60,7 @@ fn stored(definition: &Definition, mut value: Value) -> Value {
 
 #[test]
 fn every_built_in_kind_comes_back_as_it_was() {
-    for kind in Kinds::builtin().iter() {
+    for kind in Level::ALL.iter().flat_map(|level| Kinds::at(*level).iter()) {
         for depth in [0, 12] {
             let mut object = structure(&kind.schema, depth);
             (object["apiVersion"], object["kind"]) = (kind.api_version().into(), (*kind.kind).into());

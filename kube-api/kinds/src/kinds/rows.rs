@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use kube_api_schema::Level::{self, V1_36, V1_37};
 use kube_api_schema::names::NameRule;
 use kube_api_schema::schema;
 use kube_api_schema::schema::SchemaRef;
@@ -30,6 +31,7 @@ const EVENT_V1_FIELDS: &str = "regarding.kind=involvedObject.kind regarding.name
     regarding.apiVersion=involvedObject.apiVersion regarding.resourceVersion=involvedObject.resourceVersion \
     regarding.fieldPath=involvedObject.fieldPath reason reportingController=reportingComponent type";
 
+/// Those of 1.35.
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
     ("v1", "Binding", "bindings", "", "", "V", "", ""),
@@ -103,6 +105,22 @@ const ROWS: &[Row] = &[
     ("flowcontrol.apiserver.k8s.io/v1", "PriorityLevelConfiguration", "prioritylevelconfigurations", "", "", "CG", "status", ""),
 ];
 
+/// What later levels add; a row takes the place of an earlier one of its name. A row is left out of a level that has no schema for
+/// it, as `Workload` is from 1.36 on.
+#[rustfmt::skip]
+const LATER: &[(Level, Row)] = &[
+    (V1_36, ("v1", "Service", "services", "svc", "all", "L", "proxy status", "spec.clusterIP spec.type")),
+    (V1_36, ("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicy", "mutatingadmissionpolicies", "", "api-extensions", "CG", "", "")),
+    (V1_36, ("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", "", "api-extensions", "CG", "", "")),
+    (V1_37, ("autoscaling/v2", "HorizontalPodAutoscaler", "horizontalpodautoscalers", "hpa", "all", "G", "status", "")),
+    (V1_37, ("autoscaling/v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers", "hpa", "all", "G", "status", "")),
+    (V1_37, ("certificates.k8s.io/v1", "ClusterTrustBundle", "clustertrustbundles", "", "", "CP", "", "spec.signerName")),
+    (V1_37, ("certificates.k8s.io/v1", "PodCertificateRequest", "podcertificaterequests", "", "", "", "status", "spec.signerName spec.podName spec.nodeName")),
+    (V1_37, ("resource.k8s.io/v1", "DeviceTaintRule", "devicetaintrules", "", "", "CG", "status", "")),
+    (V1_37, ("resource.k8s.io/v1", "ResourceSlice", "resourceslices", "", "", "CG", "", "spec.driver spec.nodeName spec.pool.name")),
+    (V1_37, ("storagemigration.k8s.io/v1", "StorageVersionMigration", "storageversionmigrations", "", "", "C", "status", "")),
+];
+
 /// Those that are served when somebody asks for them.
 #[rustfmt::skip]
 const OPTIONAL: &[Row] = &[
@@ -130,12 +148,13 @@ const PARTS: &[(&str, &str, &str, &str)] = &[
 const VERBS: &str = "create delete deletecollection get list patch update watch";
 
 /// The kinds of Kubernetes itself, in the order of discovery.
-pub(super) fn builtin() -> Vec<Kind> {
-    ROWS.iter().filter_map(kind).collect()
+pub(super) fn builtin(level: Level) -> impl Iterator<Item = Kind> {
+    let later = LATER.iter().filter(move |(since, _)| *since <= level).map(|(_, row)| row);
+    ROWS.iter().chain(later).filter_map(move |row| kind(level, row))
 }
 
-pub(super) fn optional() -> impl Iterator<Item = Kind> {
-    OPTIONAL.iter().filter_map(kind)
+pub(super) fn optional(level: Level) -> impl Iterator<Item = Kind> {
+    OPTIONAL.iter().filter_map(move |row| kind(level, row))
 }
 
 fn words(text: &'static str) -> Vec<Text> {
@@ -147,17 +166,17 @@ fn split_version(text: &'static str) -> (&'static str, &'static str) {
 }
 
 /// The package of a group in definition names: `rbac.authorization.k8s.io` is `rbac`.
-pub(super) fn definition(group: &str, version: &str, kind: &str) -> Option<SchemaRef> {
+pub(super) fn definition(level: Level, group: &str, version: &str, kind: &str) -> Option<SchemaRef> {
     let package = if group.is_empty() { "core" } else { group.split('.').next().unwrap_or(group) };
     let root = match package {
         "apiregistration" => "io.k8s.kube-aggregator.pkg.apis",
         "apiextensions" => "io.k8s.apiextensions-apiserver.pkg.apis",
         _ => "io.k8s.api",
     };
-    schema::builtin(&format!("{root}.{package}.{version}.{kind}"))
+    schema::builtin_at(level, &format!("{root}.{package}.{version}.{kind}"))
 }
 
-fn kind(row: &Row) -> Option<Kind> {
+fn kind(level: Level, row: &Row) -> Option<Kind> {
     let (group_version, kind, plural, short, categories, flags, parts, fields) = *row;
     let (group, version) = split_version(group_version);
     let has = |flag| flags.contains(flag);
@@ -179,14 +198,14 @@ fn kind(row: &Row) -> Option<Kind> {
         scope: if has('C') { Scope::Cluster } else { Scope::Namespaced },
         verbs,
         subresources: parts.split_whitespace().filter_map(|name| part(name, group, version, kind)).collect(),
-        schema: definition(group, version, kind)?,
+        schema: definition(level, group, version, kind)?,
         fields,
         storage: storage(group, version, kind, plural),
         is_virtual: has('V') || has('R'),
         generation: has('G'),
         name_rule: name_rule(flags),
-        printer: Printer::builtin(group, kind),
-        strategy: rules::strategy(group, kind),
+        printer: Printer::at(level, group, kind),
+        strategy: rules::strategy(level, group, kind),
     })
 }
 
@@ -204,6 +223,9 @@ fn storage(group: &'static str, version: &'static str, kind: &str, plural: &'sta
     let (group, version) = match (group, kind) {
         ("events.k8s.io", "Event") => ("", "v1"),
         ("autoscaling", _) => ("autoscaling", "v2"),
+        // As at 1.35, so that no object has to be rewritten when a level is raised.
+        ("storagemigration.k8s.io", _)
+        | (_, "MutatingAdmissionPolicy" | "MutatingAdmissionPolicyBinding") => (group, "v1beta1"),
         _ => (group, version),
     };
     StorageKey { group: group.into(), plural: plural.into(), version: version.into() }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 
 use super::{Kind, Kinds, rows};
@@ -22,13 +23,21 @@ impl Kinds {
     /// # Errors
     /// [`Error::BadRequest`] for another value, and for what is turned on and does not exist here.
     pub fn configured<'s>(settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
+        Self::configured_at(Level::default(), settings)
+    }
+
+    /// [`Kinds::configured`] for the kinds of another level than the default one.
+    ///
+    /// # Errors
+    /// As [`Kinds::configured`].
+    pub fn configured_at<'s>(level: Level, settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
         let settings = settings.into_iter().map(str::trim).filter(|text| !text.is_empty());
         let settings: Vec<_> = settings.map(setting).collect::<Result<_>>()?;
-        let usual = Self::builtin().iter().map(|kind| (Arc::clone(kind), true));
-        let all: Vec<_> = usual.chain(rows::optional().map(|kind| (Arc::new(kind), false))).collect();
+        let usual = Self::at(level).iter().map(|kind| (Arc::clone(kind), true));
+        let all: Vec<_> = usual.chain(rows::optional(level).map(|kind| (Arc::new(kind), false))).collect();
         let exists = |name: &str| all.iter().flat_map(|(kind, _)| names(kind)).any(|known| known == name);
         if let Some((name, _)) = settings.iter().find(|(name, is_on)| *is_on && !exists(name)) {
-            return Err(Error::bad_request(format!("runtime-config: this server has no {name}")));
+            return Err(Error::bad_request(format!("runtime-config: this server has no {name} at {level}")));
         }
         let said = |name: String| settings.iter().rfind(|(said, _)| *said == name).map(|(_, is_on)| *is_on);
         let served =

@@ -1,7 +1,9 @@
 //! The table of kinds.
 
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, OnceLock};
+
+use kube_api_schema::Level;
 
 use super::{Kind, rows};
 
@@ -37,7 +39,7 @@ impl Kinds {
     }
 
     fn insert(&mut self, row: Arc<Kind>) {
-        let known = self.at(&self.by_plural, &row.group, &row.version, &row.plural);
+        let known = self.position(&self.by_plural, &row.group, &row.version, &row.plural);
         if let Some(old) = known.and_then(|at| self.rows.get_mut(at)) {
             *old = row;
             return;
@@ -47,21 +49,31 @@ impl Kinds {
         self.rows.push(row);
     }
 
-    fn at(&self, index: &Index, group: &str, version: &str, name: &str) -> Option<usize> {
+    fn position(&self, index: &Index, group: &str, version: &str, name: &str) -> Option<usize> {
         let is_it = |row: &Arc<Kind>| is_same(&row.group, group) && row.version == version;
         index.get(name)?.iter().copied().find(|at| self.rows.get(*at).is_some_and(is_it))
     }
 
-    /// The kinds of Kubernetes itself.
+    /// The kinds of Kubernetes itself, at the default [`Level`].
     pub fn builtin() -> &'static Arc<Self> {
-        static BUILTIN: LazyLock<Arc<Kinds>> =
-            LazyLock::new(|| Arc::new(Kinds::new(rows::builtin().into_iter().map(Arc::new))));
-        &BUILTIN
+        Self::at(Level::default())
+    }
+
+    /// The kinds of Kubernetes itself at a level.
+    pub fn at(level: Level) -> &'static Arc<Self> {
+        static TABLES: [OnceLock<Arc<Kinds>>; Level::ALL.len()] = [const { OnceLock::new() }; _];
+        TABLES[level as usize].get_or_init(|| Arc::new(Self::new(rows::builtin(level).map(Arc::new))))
+    }
+
+    /// The level of the built-in kinds in this table, if it has any.
+    #[doc(hidden)]
+    pub fn level(&self) -> Option<Level> {
+        self.rows.iter().find(|kind| kind.schema.line.is_some()).map(|kind| kind.level())
     }
 
     /// The kind with this resource name.
     pub fn find(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Kind>> {
-        self.rows.get(self.at(&self.by_plural, group, version, plural)?)
+        self.rows.get(self.position(&self.by_plural, group, version, plural)?)
     }
 
     /// The kind with this resource name, in the version that comes first.
@@ -73,7 +85,7 @@ impl Kinds {
 
     /// The kind with this name.
     pub fn by_kind(&self, group: &str, version: &str, kind: &str) -> Option<&Arc<Kind>> {
-        self.rows.get(self.at(&self.by_kind, group, version, kind)?)
+        self.rows.get(self.position(&self.by_kind, group, version, kind)?)
     }
 
     /// The kind that an object's `apiVersion` and `kind` name.

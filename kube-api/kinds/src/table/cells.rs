@@ -14,7 +14,7 @@ use kube_api_schema::pointer::Reach;
 pub(super) const NAME: Heading = ("Name", "string", 0, At("/metadata/name", Missing::Text("")));
 pub(super) const AGE: Heading = ("Age", "string", 0, Since("/metadata/creationTimestamp"));
 
-const CREATED: Heading = ("Created At", "date", 0, At("/metadata/creationTimestamp", EMPTY));
+pub(super) const CREATED: Heading = ("Created At", "date", 0, At("/metadata/creationTimestamp", EMPTY));
 const EMPTY: Missing = Missing::Text("");
 const NONE: Missing = Missing::Text("<none>");
 const UNKNOWN: Missing = Missing::Text("<unknown>");
@@ -28,7 +28,7 @@ const fn integer(name: &'static str, pointer: &'static str) -> Heading {
     (name, "integer", 0, At(pointer, Missing::Zero))
 }
 
-const fn wide(name: &'static str, cell: Cell) -> Heading {
+pub(super) const fn wide(name: &'static str, cell: Cell) -> Heading {
     (name, "string", 1, cell)
 }
 

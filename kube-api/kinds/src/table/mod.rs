@@ -4,6 +4,7 @@ mod age;
 mod autoscaler;
 mod cells;
 mod extensions;
+mod later;
 mod output;
 mod pod;
 mod printer;

@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::fmt;
 
 use jiff::Timestamp;
+use kube_api_schema::Level;
 use serde_json::Value;
 
-use super::{cells, pod, since};
+use super::{cells, later, pod, since};
 use crate::crd::Path;
 
 /// A column of a table.
@@ -100,7 +101,12 @@ pub(super) type Heading = (&'static str, &'static str, i32, Cell);
 impl Printer {
     /// The columns of a built-in kind.
     pub fn builtin(group: &str, kind: &str) -> Self {
-        let printer = cells::headings(group, kind).map_or_else(Self::default, |headings| Self::of(&headings));
+        Self::at(Level::default(), group, kind)
+    }
+
+    pub(crate) fn at(level: Level, group: &str, kind: &str) -> Self {
+        let headings = later::headings(level, kind).or_else(|| cells::headings(group, kind));
+        let printer = headings.map_or_else(Self::default, |headings| Self::of(&headings));
         let conditions = if (group, kind) == ("", "Pod") { pod::completed } else { printer.conditions };
         Self { reads_stored: true, conditions, ..printer }
     }

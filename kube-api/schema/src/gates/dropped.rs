@@ -1,12 +1,12 @@
 //! Takes the fields of gates that are off out of objects.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 use serde_json::Value;
 
-use super::{FeatureGates, Field, Gate, table};
+use super::{FeatureGates, Field, Gate, State, table};
 use crate::pointer::Reach;
 use crate::schema::{self, Definition, Type};
 
@@ -26,24 +26,29 @@ struct Place {
     way: Vec<Option<String>>,
     name: &'static str,
     holding: Option<&'static str>,
+    /// The gate, if it is off because nothing honours the field.
+    missing: Option<&'static str>,
 }
 
 impl Dropped {
     #[doc(hidden)]
     pub fn new(gates: &FeatureGates) -> Self {
-        let off = table().into_iter().filter(|gate| !gates.is_on(gate.name)).collect();
-        Self { off, places: RwLock::default() }
+        let is_off = |gate: &Gate| gate.state != State::Absent && !gates.has(gate);
+        Self { off: table(gates.level).into_iter().filter(is_off).collect(), places: RwLock::default() }
     }
 
-    /// Takes out of `new` the fields of each gate that `old` makes no use of.
+    /// Takes out of `new` the fields of each gate that `old` makes no use of. Returns warnings about those that are not implemented.
     #[doc(hidden)]
-    pub fn apply(&self, root: &Definition, new: &mut Value, old: Option<&Value>) {
+    pub fn apply(&self, root: &Definition, new: &mut Value, old: Option<&Value>) -> Vec<String> {
+        let mut warnings = Vec::new();
         for places in self.places(root).iter().flat_map(|gates| gates.iter()) {
-            let is_used = |object: &Value| places.iter().any(|place| place.is_in(object, &place.way));
-            if is_used(new) && !old.is_some_and(is_used) {
+            let used = |object: &Value| places.iter().find(|place| place.is_in(object, &place.way));
+            if let Some(first) = used(new).filter(|_| old.and_then(used).is_none()) {
+                warnings.extend(first.warning());
                 places.iter().for_each(|place| place.remove(new, &place.way));
             }
         }
+        warnings
     }
 
     /// For each gate that has fields in these objects, where. Schemas that are not built in have none.
@@ -51,9 +56,9 @@ impl Dropped {
         if let Some(known) = self.places.read().get(&root.name) {
             return Some(Arc::clone(known));
         }
-        let root = schema::builtin(&root.name)?;
+        let root = schema::builtin_at(root.level, &root.name)?;
         let mut search =
-            Search { off: &self.off, way: Vec::new(), inside: Vec::new(), found: HashMap::new() };
+            Search { off: &self.off, way: Vec::new(), inside: Vec::new(), found: BTreeMap::new() };
         search.definition(&root);
         let found: Arc<[_]> = search.found.into_values().collect();
         self.places.write().insert(root.name.clone(), Arc::clone(&found));
@@ -62,6 +67,12 @@ impl Dropped {
 }
 
 impl Place {
+    fn warning(&self) -> Option<String> {
+        let gate = self.missing?;
+        let way = String::from_iter(self.way.iter().flat_map(|step| [step.as_deref().unwrap_or("*"), "."]));
+        Some(format!("{way}{}: dropped, the feature {gate} is not implemented", self.name))
+    }
+
     fn is_at(&self, holder: &Value) -> bool {
         let holds = |value: &Value, inner| value.field(inner).is_some_and(|inner: &Value| inner != "");
         holder.field(self.name).is_some_and(|field| self.holding.is_none_or(|inner| holds(field, inner)))
@@ -96,7 +107,7 @@ struct Search<'s> {
     way: Vec<Option<String>>,
     /// The definitions on the way; that of schemas holds itself.
     inside: Vec<&'s str>,
-    found: HashMap<&'static str, Vec<Place>>,
+    found: BTreeMap<&'static str, Vec<Place>>,
 }
 
 impl<'s> Search<'s> {
@@ -106,8 +117,10 @@ impl<'s> Search<'s> {
         }
         let short = definition.name.trim_start_matches("io.k8s.api.");
         for gate in self.off {
+            let missing = (gate.state == State::Missing).then_some(gate.name);
             for &Field { name, holding, .. } in gate.fields.iter().filter(|field| field.owner == short) {
-                self.found.entry(gate.name).or_default().push(Place { way: self.way.clone(), name, holding });
+                let place = Place { way: self.way.clone(), name, holding, missing };
+                self.found.entry(gate.name).or_default().push(place);
             }
         }
         self.inside.push(&definition.name);

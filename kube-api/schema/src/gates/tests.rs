@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::schema::builtin;
+use crate::schema::{builtin, builtin_at, builtin_definitions};
 
 fn written(gates: &FeatureGates, definition: &str, mut new: Value, old: Option<&Value>) -> Value {
     let root = builtin(&format!("io.k8s.api.{definition}")).unwrap();
@@ -11,12 +11,41 @@ fn written(gates: &FeatureGates, definition: &str, mut new: Value, old: Option<&
 
 #[test]
 fn every_field_of_the_table_is_in_the_schemas() {
-    let gates = table();
-    assert!(ON_HERE.iter().all(|name| gates.iter().any(|gate| gate.name == *name && !gate.is_on)));
-    for field in gates.iter().flat_map(|gate| &gate.fields) {
-        let owner = builtin(&format!("io.k8s.api.{}", field.owner)).expect(field.owner);
-        assert!(owner.property(field.name).is_some(), "{field:?}");
+    for field in table(Level::LATEST).iter().flat_map(|gate| &gate.fields) {
+        let owner = |level: &Level| builtin_at(*level, &format!("io.k8s.api.{}", field.owner));
+        assert!(Level::ALL.iter().filter_map(owner).any(|it| it.property(field.name).is_some()), "{field:?}");
     }
+}
+
+/// So that a new level cannot bring a field that is accepted and ignored.
+#[test]
+fn what_a_level_adds_to_stable_types_has_a_gate() {
+    const FREE: [&str; 3] = ["attestations", "observedGeneration", "status"];
+    for &level in Level::ALL {
+        let gates = table(level);
+        let gated = || gates.iter().filter(|gate| gate.state != State::Absent).flat_map(|gate| &gate.fields);
+        for old in builtin_definitions().filter(|it| it.name.contains(".v1.") || it.name.contains(".v2.")) {
+            let Some((new, owner)) = builtin_at(level, &old.name).zip(old.name.strip_prefix("io.k8s.api."))
+            else {
+                continue;
+            };
+            for name in new.properties.iter().map(|it| &*it.name).filter(|name| old.property(name).is_none())
+            {
+                let is_gated = gated().any(|field| (field.owner, field.name) == (owner, name));
+                assert!(is_gated || FREE.contains(&name), "{level} {owner} {name}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_level_has_its_own_defaults_and_locks() {
+    let mut gates = FeatureGates::default();
+    let at =
+        |gates: &FeatureGates, level| gates.clone().at(level).map(|it| it.is_on("NodeDeclaredFeatures")).ok();
+    assert_eq!([Level::V1_35, Level::V1_36].map(|level| at(&gates, level)), [Some(false), Some(true)]);
+    gates.set("NodeDeclaredFeatures", false).unwrap();
+    assert_eq!([Level::V1_36, Level::V1_37].map(|level| at(&gates, level)), [Some(false), None]);
 }
 
 #[test]

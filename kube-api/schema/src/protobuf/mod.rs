@@ -1,9 +1,9 @@
 //! Kubernetes' protobuf, which stock clients speak unless told otherwise.
 //!
 //! Objects are JSON values everywhere else, and there is no type per kind here either: one writer and one reader go by a table
-//! (`table`, `schemas/v1.35/protobuf.txt`) that says of each message which number, type and JSON name a field has, and what becomes
+//! (`table`, `schemas/protobuf.txt`) that says of each message which number, type and JSON name a field has, and what becomes
 //! of zeros. What is written is what upstream's server writes, byte for byte; what is read is the JSON that the same client would have
-//! sent. Fields that the table does not know are dropped, as a server of that version would.
+//! sent. The table has the fields of all levels: those that it does not know are dropped here, and those that a level lacks by its schema.
 
 mod envelope;
 mod list;
@@ -16,6 +16,8 @@ mod write;
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod upstream_tests;
 
 pub use envelope::{Alias, decode, decode_as, encode, event};
 pub use list::List;

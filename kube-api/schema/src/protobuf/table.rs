@@ -1,9 +1,12 @@
 //! Which fields the messages have. The format of the text is described in `schemas/generate_protobuf.py`.
 
 use std::collections::HashMap;
+use std::ops::RangeInclusive;
 use std::sync::{LazyLock, OnceLock};
 
-const TEXT: &str = crate::level::PROTOBUF;
+use crate::Level;
+
+const TEXT: &str = include_str!("../../schemas/protobuf.txt");
 /// The package of what every group has.
 const META: &str = "meta.v1";
 
@@ -23,6 +26,14 @@ pub(super) struct Field {
     /// Its name in JSON.
     pub(super) name: &'static str,
     pub(super) ty: Type,
+    /// The minor versions that have it, unless all do.
+    pub(super) minors: Option<RangeInclusive<u8>>,
+}
+
+impl Field {
+    pub(super) fn is_at(&self, level: Level) -> bool {
+        self.minors.as_ref().is_none_or(|minors| minors.contains(&level.minor()))
+    }
 }
 
 /// What becomes of nothing and of zeros.
@@ -136,6 +147,9 @@ impl Message {
 }
 
 fn field(package: &'static str, word: &'static str) -> Option<Field> {
+    let (word, minors) = word.split_once('@').unwrap_or((word, ""));
+    let minors =
+        minors.split_once('-').and_then(|(first, last)| Some(first.parse().ok()?..=last.parse().ok()?));
     let at = word.find([':', '+', '*', '>'])?;
     let (number, rest) = word.split_at(at);
     let (mark, rest) = rest.split_at(1);
@@ -146,7 +160,7 @@ fn field(package: &'static str, word: &'static str) -> Option<Field> {
         _ => Mark::Flat,
     };
     let (name, ty) = rest.split_once('/').unwrap_or((rest, "s"));
-    Some(Field { number: number.parse().ok()?, mark, name, ty: type_of(package, ty)? })
+    Some(Field { number: number.parse().ok()?, mark, name, ty: type_of(package, ty)?, minors })
 }
 
 fn type_of(package: &'static str, text: &'static str) -> Option<Type> {

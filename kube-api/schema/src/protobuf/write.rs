@@ -38,7 +38,7 @@ fn whole(out: &mut Backwards, field: &Field, value: Option<&Value>) {
         }
         // Slices in Go, of which nothing and zero are two things, too.
         (Type::Bytes | Type::Texts, None) => {}
-        (_, None) if field.mark == Mark::Pointer => {}
+        (_, None) if field.mark == Mark::Pointer || field.minors.is_some() => {}
         (ty, value) => one(out, field.number, ty, value.unwrap_or(&Value::Null)),
     }
 }

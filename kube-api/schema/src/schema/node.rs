@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::parse;
 use super::zero::Zero;
+use crate::Level;
 use crate::pointer::key;
 
 /// The type of a value.
@@ -140,6 +141,9 @@ pub struct Definition {
     /// The line of this definition in the descriptions file.
     #[doc(hidden)]
     pub line: Option<usize>,
+    /// The level whose tables it is from; the default one if it is not built in.
+    #[doc(hidden)]
+    pub level: Level,
 }
 
 impl Definition {
@@ -187,6 +191,7 @@ enum Inner {
 /// The text of a built-in definition and, once somebody asked, what it says.
 #[derive(Debug)]
 pub(super) struct Slot {
+    pub(super) level: Level,
     pub(super) name: &'static str,
     pub(super) body: &'static str,
     pub(super) line: usize,

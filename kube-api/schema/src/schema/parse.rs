@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::builtin::{by_short_name, lengthen};
 use super::node::{Definition, ListType, Property, Schema, Slot, Type};
 use super::zero::Zero;
+use crate::Level;
 
 /// Whether a line of a definition's body describes a property (and so has a description).
 pub(super) fn is_property(line: &str) -> bool {
@@ -22,6 +23,7 @@ pub(super) fn definition(slot: &Slot) -> Definition {
         unions: Vec::new(),
         preserve_unknown: false,
         line: Some(slot.line),
+        level: slot.level,
         name,
     };
     for line in slot.body.lines() {
@@ -40,21 +42,21 @@ fn entry(definition: &mut Definition, line: &str) {
     } else if let Some(letter) = line.strip_prefix('%') {
         definition.scalar = Some(match definition.short_name() {
             "MicroTime" => Type::MicroTime,
-            _ => type_of(letter),
+            _ => type_of(definition.level, letter),
         });
     } else if let Some(union) = line.strip_prefix('&') {
         definition.unions.extend(serde_json::from_str::<Value>(union));
     } else {
-        let (property, zero) = property(line);
+        let (property, zero) = property(definition.level, line);
         definition.properties.push(property);
         definition.zeros.push(zero);
     }
 }
 
-fn property(line: &str) -> (Property, Zero) {
+fn property(level: Level, line: &str) -> (Property, Zero) {
     let mut words = line.split(' ');
     let name = words.next().unwrap_or_default().to_owned();
-    let mut schema = Schema::of(type_of(words.next().unwrap_or("*")));
+    let mut schema = Schema::of(type_of(level, words.next().unwrap_or("*")));
     let mut required = false;
     let mut zero = if matches!(schema.ty, Type::Struct(_)) { Zero::Written } else { Zero::Omitted };
     for word in words {
@@ -89,15 +91,15 @@ fn flag(schema: &mut Schema, word: &str) {
     }
 }
 
-fn type_of(text: &str) -> Type {
+fn type_of(level: Level, text: &str) -> Type {
     if let Some(item) = text.strip_prefix('[') {
-        return Type::List(Box::new(Schema::of(type_of(item))));
+        return Type::List(Box::new(Schema::of(type_of(level, item))));
     }
     if let Some(item) = text.strip_prefix('{') {
-        return Type::Map(Box::new(Schema::of(type_of(item))));
+        return Type::Map(Box::new(Schema::of(type_of(level, item))));
     }
     if let Some(name) = text.strip_prefix('@') {
-        return by_short_name(name).map_or(Type::Any, reference);
+        return by_short_name(level, name).map_or(Type::Any, reference);
     }
     match text {
         "s" => Type::String,

@@ -45,6 +45,7 @@ fn definition(name: &str, schema: &Value, preserve: bool) -> Definition {
         atomic: false,
         unions: Vec::new(),
         line: None,
+        level: crate::Level::default(),
     }
 }
 

@@ -16,9 +16,16 @@ fn every_definition_parses_and_every_description_is_found() {
     }
     assert!(lines > 3000);
     let spec = builtin("io.k8s.api.apps.v1.DeploymentSpec").unwrap();
-    assert!(description(spec.line.unwrap()).unwrap().starts_with("DeploymentSpec is the specification"));
+    assert!(
+        description(spec.level, spec.line.unwrap())
+            .unwrap()
+            .starts_with("DeploymentSpec is the specification")
+    );
     let at = spec.properties.iter().position(|p| p.name == "paused").unwrap();
-    assert_eq!(description(spec.line.unwrap() + 1 + at), Some("Indicates that the deployment is paused."));
+    assert_eq!(
+        description(spec.level, spec.line.unwrap() + 1 + at),
+        Some("Indicates that the deployment is paused.")
+    );
 }
 
 #[test]

@@ -51,6 +51,7 @@ const TABLE: &[(&str, &str, u32, u32)] = &[
     ("resource.k8s.io", "v1alpha3", 16_200, 1),
     ("flowcontrol.apiserver.k8s.io", "v1", 16_100, 21),
     ("internal.apiserver.k8s.io", "v1alpha1", 16_000, 9),
+    ("storagemigration.k8s.io", "v1", 15_800, 15),
     ("storagemigration.k8s.io", "v1beta1", 15_800, 9),
 ];
 

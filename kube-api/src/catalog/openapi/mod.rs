@@ -19,14 +19,15 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_schema::Level;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::catalog::aggregated::{Api, add_openapi};
 use flavor::Flavor;
 
-/// The Kubernetes version whose schemas are embedded.
-pub const VERSION: &str = kube_api_schema::level::VERSION;
+/// The Kubernetes version of the default [`Level`]. Documents name the level of their kinds.
+pub const VERSION: &str = Level::V1_35.version();
 
 /// A document and the hash that names its content.
 #[derive(Debug, Clone)]
@@ -53,6 +54,7 @@ pub struct OpenApi {
 /// The kinds of one version of a group, and their document.
 #[derive(Debug, Default)]
 struct Place {
+    level: Level,
     kinds: Vec<Arc<Kind>>,
     hash: OnceLock<String>,
     document: OnceLock<Document>,
@@ -62,8 +64,13 @@ impl OpenApi {
     /// Documents of these kinds; cheap.
     pub fn new(kinds: Arc<Kinds>) -> Self {
         let mut places: BTreeMap<String, Place> = BTreeMap::new();
+        let level = kinds.level().unwrap_or_default();
         for kind in kinds.iter() {
-            places.entry(place(kind)).or_default().kinds.push(Arc::clone(kind));
+            places
+                .entry(place(kind))
+                .or_insert_with(|| Place { level, ..Place::default() })
+                .kinds
+                .push(Arc::clone(kind));
         }
         let v3 = places.into_iter().map(|(place, kinds)| (place, Arc::new(kinds))).collect();
         Self {
@@ -106,7 +113,8 @@ impl OpenApi {
         let place = self.v3.get(place)?;
         Some(place.document.get_or_init(|| {
             let kinds: Vec<&Kind> = place.kinds.iter().map(Arc::as_ref).collect();
-            Document { bytes: document(Flavor::V3, &kinds).to_string().into(), hash: place.hash().to_owned() }
+            let bytes = document(Flavor::V3, place.level, &kinds).to_string().into();
+            Document { bytes, hash: place.hash().to_owned() }
         }))
     }
 
@@ -116,7 +124,7 @@ impl OpenApi {
             let kinds: Vec<&Kind> = self.kinds.iter().map(Arc::as_ref).collect();
             let mut hasher = Sha256::new();
             self.v3.values().for_each(|place| hasher.update(place.hash()));
-            let mut value = document(Flavor::V2, &kinds);
+            let mut value = document(Flavor::V2, self.kinds.level().unwrap_or_default(), &kinds);
             for portion in self.others.iter().filter_map(|api| api.openapi()) {
                 hasher.update(portion.to_string());
                 add_openapi(&mut value, portion.clone());
@@ -144,12 +152,13 @@ impl Place {
         self.kinds.len() == other.kinds.len() && pairs.all(|(a, b)| Arc::ptr_eq(a, b))
     }
 
-    /// Changes when the document would: with this crate's version (the embedded schemas) and with the rows. Hashing the
+    /// Changes when the document would: with this crate's version (the embedded schemas), the level and the rows. Hashing the
     /// document instead would mean to build all of them for the table of contents.
     fn hash(&self) -> &str {
         self.hash.get_or_init(|| {
             let mut hasher = Sha256::new();
             hasher.update(env!("CARGO_PKG_VERSION"));
+            hasher.update(self.level.version());
             for kind in &self.kinds {
                 let row =
                     (&kind.group, &kind.version, &kind.kind, &kind.plural, &kind.verbs, &kind.subresources);
@@ -174,12 +183,12 @@ fn place(kind: &Kind) -> String {
     format!("{root}/{}", kind.api_version())
 }
 
-fn document(flavor: Flavor, kinds: &[&Kind]) -> Value {
+fn document(flavor: Flavor, level: Level, kinds: &[&Kind]) -> Value {
     let paths: Map<String, Value> = kinds.iter().flat_map(|kind| paths::paths(flavor, kind)).collect();
-    let roots = kinds.iter().flat_map(|kind| paths::definitions(kind));
+    let roots = kinds.iter().flat_map(|kind| paths::definitions(level, kind));
     let mut schemas = schemas::closure(flavor, roots);
     kinds.iter().for_each(|kind| defined::add(flavor, kind, &mut schemas));
-    let info = json!({"title": "Kubernetes", "version": VERSION});
+    let info = json!({"title": "Kubernetes", "version": level.version()});
     match flavor {
         Flavor::V2 => json!({"swagger": "2.0", "info": info, "paths": paths, "definitions": schemas}),
         Flavor::V3 => {

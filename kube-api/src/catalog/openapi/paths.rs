@@ -1,6 +1,7 @@
 //! The paths of a kind and their operations.
 
 use kube_api_kinds::kinds::{Kind, Subresource};
+use kube_api_schema::Level;
 use kube_api_schema::schema;
 use kube_api_schema::schema::SchemaRef;
 use serde_json::{Map, Value, json};
@@ -40,11 +41,13 @@ const ACCEPTED: &[(&str, &str)] = &[("200", "OK"), ("201", "Created"), ("202", "
 const DELETED: &[(&str, &str)] = &[("200", "OK"), ("202", "Accepted")];
 
 /// The definitions that a kind's operations speak of.
-pub(super) fn definitions(kind: &Kind) -> Vec<SchemaRef> {
+pub(super) fn definitions(level: Level, kind: &Kind) -> Vec<SchemaRef> {
     let mut all = vec![kind.schema.clone()];
-    all.extend(schema::builtin(&list_name(kind)).or_else(|| schemas::meta("ListMeta")));
+    all.extend(schema::builtin_at(level, &list_name(kind)).or_else(|| schemas::meta(level, "ListMeta")));
     all.extend(
-        ["DeleteOptions", "Patch", "Status", "WatchEvent"].iter().filter_map(|name| schemas::meta(name)),
+        ["DeleteOptions", "Patch", "Status", "WatchEvent"]
+            .iter()
+            .filter_map(|name| schemas::meta(level, name)),
     );
     all.extend(kind.subresources.iter().filter_map(|part| part_schema(kind, part)));
     all
@@ -58,7 +61,7 @@ pub(super) fn list_name(kind: &Kind) -> String {
 /// What a subresource takes: the object itself, or one of its own.
 fn part_schema(kind: &Kind, part: &Subresource) -> Option<SchemaRef> {
     let is_object = part.group == kind.group && part.version == kind.version && part.kind == kind.kind;
-    if is_object { Some(kind.schema.clone()) } else { part.schema() }
+    if is_object { Some(kind.schema.clone()) } else { part.schema(kind.level()) }
 }
 
 /// The kinds of patches that objects take.

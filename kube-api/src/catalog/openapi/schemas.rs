@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kube_api_schema::Level;
 use kube_api_schema::schema;
 use kube_api_schema::schema::{Definition, ListType, Property, Schema, SchemaRef, Type, description};
 use serde_json::{Map, Value, json};
@@ -23,8 +24,8 @@ pub(super) fn closure(flavor: Flavor, roots: impl IntoIterator<Item = SchemaRef>
 }
 
 /// The definition of an object of `meta.k8s.io`.
-pub(super) fn meta(name: &str) -> Option<SchemaRef> {
-    schema::builtin(&format!("io.k8s.apimachinery.pkg.apis.meta.v1.{name}"))
+pub(super) fn meta(level: Level, name: &str) -> Option<SchemaRef> {
+    schema::builtin_at(level, &format!("io.k8s.apimachinery.pkg.apis.meta.v1.{name}"))
 }
 
 fn reference(ty: &Type) -> Option<&SchemaRef> {
@@ -41,7 +42,7 @@ pub(super) fn schema_of(flavor: Flavor, definition: &Definition) -> Value {
         Some(scalar) => scalar_of(flavor, scalar),
         None => json!({"type": "object"}),
     };
-    if let Some(text) = definition.line.and_then(description) {
+    if let Some(text) = definition.line.and_then(|line| description(definition.level, line)) {
         value["description"] = text.into();
     }
     if !definition.properties.is_empty() {
@@ -65,7 +66,7 @@ pub(super) fn schema_of(flavor: Flavor, definition: &Definition) -> Value {
 
 fn properties(flavor: Flavor, definition: &Definition, value: &mut Value) {
     let property = |(i, property): (usize, &Property)| {
-        let text = definition.line.and_then(|line| description(line + 1 + i));
+        let text = definition.line.and_then(|line| description(definition.level, line + 1 + i));
         (property.name.clone(), property_of(flavor, &property.schema, text))
     };
     value["properties"] =

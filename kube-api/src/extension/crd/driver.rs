@@ -12,6 +12,7 @@ use kube_api_kinds::crd::names::Claims;
 use kube_api_kinds::crd::rows::{Rows, basis, rows};
 use kube_api_kinds::crd::{GROUP, PLURAL, conditions};
 use kube_api_kinds::kinds::{Kind, Part};
+use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta};
 use kube_api_schema::pointer::Reach;
@@ -147,7 +148,7 @@ impl Definitions {
             let is_same = known.as_ref().is_some_and(|known| known.bytes.as_ptr() == bytes.as_ptr());
             let next = match known {
                 Some(known) if is_same => known,
-                known => match Known::read(bytes, known) {
+                known => match Known::read(self.kind.level(), bytes, known) {
                     Ok(next) => next,
                     Err(error) => {
                         tracing::error!(key = ?entry.key, %error, "skipping malformed CRD");
@@ -210,13 +211,13 @@ impl Definitions {
 
 impl Known {
     /// Reads a definition; rows that would be the same stay.
-    fn read(bytes: Bytes, before: Option<Self>) -> Result<Self> {
+    fn read(level: Level, bytes: Bytes, before: Option<Self>) -> Result<Self> {
         let mut definition: Value = serde_json::from_slice(&bytes).map_err(Error::internal)?;
         let basis = basis(&definition);
         let rows = match before {
             Some(before) if before.basis == basis => before.rows,
             _ if is_in_condition(&definition, "Established") => {
-                Arc::new(rows(&definition, super::conversion::webhook))
+                Arc::new(rows(level, &definition, super::conversion::webhook))
             }
             _ => Arc::default(),
         };

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_schema::error::{Error, Result};
+use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::pointer::Reach;
 use serde_json::Value;
@@ -19,10 +19,7 @@ pub(super) struct DeviceAdminAccess;
 #[async_trait]
 impl Admission for DeviceAdminAccess {
     fn handles(&self, review: &Review<'_>) -> bool {
-        let status = review.operation == Operation::Update
-            && review.kind.group == GROUP
-            && review.kind.plural == "resourceclaims"
-            && review.subresource == "status";
+        let status = review.is_status(GROUP, "resourceclaims");
         let made = |plural| review.is(Operation::Create, GROUP, plural);
         made("resourceclaims") || made("resourceclaimtemplates") || status
     }
@@ -42,12 +39,7 @@ impl Admission for DeviceAdminAccess {
         }
         let detail =
             format!("admin access to devices requires the `{LABEL}: true` label on the containing namespace");
-        Err(Error::Invalid {
-            kind: review.kind.kind.to_string(),
-            group: review.kind.group.to_string(),
-            name: review.name.to_owned(),
-            errors: vec![FieldError::forbidden(path, detail)],
-        })
+        Err(review.invalid(FieldError::forbidden(path, detail)))
     }
 }
 

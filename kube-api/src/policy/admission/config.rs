@@ -9,7 +9,7 @@ const ON: &str = "CertificateApproval CertificateSigning CertificateSubjectRestr
     DefaultIngressClass DefaultStorageClass DefaultTolerationSeconds LimitRanger MutatingAdmissionPolicy \
     MutatingAdmissionWebhook NamespaceLifecycle NodeRestriction PersistentVolumeClaimResize PodSecurity \
     PodTopologyLabels Priority ResourceQuota RuntimeClass ServiceAccount StorageObjectInUseProtection \
-    TaintNodesByCondition ValidatingAdmissionPolicy ValidatingAdmissionWebhook";
+    NodeDeclaredFeatureValidator PodResizeValidator TaintNodesByCondition ValidatingAdmissionPolicy ValidatingAdmissionWebhook";
 /// Upstream's plugins that are off there and absent here.
 const ABSENT: &str = "AlwaysAdmit AlwaysDeny EventRateLimit ImagePolicyWebhook NamespaceAutoProvision NamespaceExists \
     OwnerReferencesPermissionEnforcement PodNodeSelector PodTolerationRestriction";

@@ -8,11 +8,13 @@ use kube_api_storage::config::Config;
 use super::admin_access::DeviceAdminAccess;
 use super::certificate::{CertificateSubjectRestriction, ConditionTimes};
 use super::claim_resize::ClaimResize;
+use super::claim_status::ClaimStatusRights;
 use super::default_class;
 use super::external_ips::ServiceExternalIps;
 use super::limit_range::LimitRanger;
 use super::namespace::NamespaceLifecycle;
 use super::node_taint::TaintNodesByCondition;
+use super::pod_certificate::PodCertificateSigning;
 use super::pod_defaults::DefaultTolerationSeconds;
 use super::pod_security::{PodSecurity, PodSecurityConfig};
 use super::priority::Priority;
@@ -22,8 +24,9 @@ use super::requester::CertificateRequester;
 use super::runtime_class::RuntimeClass;
 use super::service_account::ServiceAccount;
 use super::signer;
+use super::taint_time::DeviceTaintTimes;
 use super::topology_labels::PodTopologyLabels;
-use super::{Admission, AdmissionConfig, Chain, chain, optional};
+use super::{Admission, AdmissionConfig, Chain, chain, optional, pod_resize};
 use crate::catalog::Reader;
 use crate::policy::auth::Authorizer;
 
@@ -62,9 +65,11 @@ impl Lineup {
             Arc::new(PodTopologyLabels),
             Arc::new(CertificateRequester),
             Arc::new(DeviceAdminAccess),
+            Arc::new(DeviceTaintTimes(server.clock)),
             Arc::new(Expressions),
         ];
-        builtin.into_iter().chain(optional::steps(&self.config)).chain(self.own.iter().cloned()).collect()
+        let builtin = builtin.into_iter().chain(pod_resize::steps());
+        builtin.chain(optional::steps(&self.config)).chain(self.own.iter().cloned()).collect()
     }
 
     /// Adds the steps that ask who may do what, and those that objects of the cluster describe.
@@ -78,6 +83,8 @@ impl Lineup {
             Arc::new(PodSecurity(self.standards)),
             Arc::new(ServiceExternalIps(Arc::clone(authorizer))),
             Arc::new(ConditionTimes(reader.config.clock)),
+            Arc::new(PodCertificateSigning(Arc::clone(authorizer), reader.config.clock)),
+            Arc::new(ClaimStatusRights(Arc::clone(authorizer))),
         ];
         chain.steps.splice(..0, early.into_iter().chain(signer::steps(authorizer)));
         chain::start(chain, reader, authorizer).await?;

@@ -61,5 +61,5 @@ impl Matched {
 /// That of a subresource which takes objects of its own.
 fn part_schema(write: &Write<'_>) -> Option<SchemaRef> {
     let kind = write.review.kind;
-    kind.subresource(write.review.subresource).filter(|part| part.kind != kind.kind)?.schema()
+    kind.subresource(write.review.subresource).filter(|part| part.kind != kind.kind)?.schema(kind.level())
 }

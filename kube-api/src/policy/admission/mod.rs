@@ -8,6 +8,7 @@ mod admin_access;
 mod certificate;
 mod chain;
 mod claim_resize;
+mod claim_status;
 mod config;
 mod counts;
 mod default_class;
@@ -23,7 +24,9 @@ mod node_restriction;
 mod node_taint;
 mod optional;
 mod phase;
+mod pod_certificate;
 mod pod_defaults;
+mod pod_resize;
 mod pod_security;
 mod policy;
 mod priority;
@@ -35,6 +38,7 @@ mod runtime_class;
 mod service_account;
 mod shown;
 mod signer;
+mod taint_time;
 mod tolerations;
 mod topology_labels;
 mod webhook;
@@ -43,7 +47,8 @@ use std::fmt::Debug;
 
 use async_trait::async_trait;
 use kube_api_kinds::kinds::Kind;
-use kube_api_schema::error::{Result, Target};
+use kube_api_schema::error::{Error, Result, Target};
+use kube_api_schema::field::FieldError;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
@@ -106,6 +111,17 @@ impl Review<'_> {
             && self.kind.group == group
             && self.kind.plural == plural
             && self.subresource.is_empty()
+    }
+
+    /// Whether this writes the status of an object of this resource.
+    fn is_status(&self, group: &str, plural: &str) -> bool {
+        self.subresource == "status" && self.kind.plural == plural && self.kind.group == group
+    }
+
+    /// The refusal of a step that is a part of validation upstream.
+    fn invalid(&self, error: FieldError) -> Error {
+        let (kind, group) = (self.kind.kind.to_string(), self.kind.group.to_string());
+        Error::Invalid { kind, group, name: self.name.to_owned(), errors: vec![error] }
     }
 
     /// How errors name the object.

@@ -70,7 +70,8 @@ impl Admission for SignerRights {
         }
         // A request keeps its signer, whatever the client says.
         let signer = text(if verb == "attest" { object } else { old.unwrap_or(object) }, "/spec/signerName");
-        if (verb == "attest" && signer.is_empty()) || self.may(review.user, verb, signer).await {
+        if (verb == "attest" && signer.is_empty()) || may(&*self.authorizer, review.user, verb, signer).await
+        {
             return Ok(());
         }
         Err(Error::forbidden(review.target(), format!("user not permitted to {what} signerName {signer:?}")))
@@ -82,16 +83,14 @@ fn said(request: &Value) -> [Option<&Value>; 2] {
     ["/status/certificate", "/status/conditions"].map(|part| request.at(part))
 }
 
-impl SignerRights {
-    /// Whether somebody has a right on a signer, by its name or as one of its domain.
-    async fn may(&self, user: &User, verb: &str, signer: &str) -> bool {
-        let domain = signer.split('/').next().unwrap_or_default();
-        for name in [signer.to_owned(), format!("{domain}/*")] {
-            let question = Question::of_resource(user, verb, [GROUP, "signers", ""], "", &name);
-            if self.authorizer.judge(&question).await.is_allowed() {
-                return true;
-            }
+/// Whether somebody has a right on a signer, by its name or as one of its domain.
+pub(super) async fn may(authorizer: &dyn Authorizer, user: &User, verb: &str, signer: &str) -> bool {
+    let domain = signer.split('/').next().unwrap_or_default();
+    for name in [signer.to_owned(), format!("{domain}/*")] {
+        let question = Question::of_resource(user, verb, [GROUP, "signers", ""], "", &name);
+        if authorizer.judge(&question).await.is_allowed() {
+            return true;
         }
-        false
     }
+    false
 }

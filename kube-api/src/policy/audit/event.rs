@@ -61,6 +61,13 @@ pub struct Event {
     /// For whom they ask, if for somebody else.
     #[serde(serialize_with = "acting", skip_serializing_if = "Option::is_none")]
     pub impersonated_user: Option<User>,
+    /// The verb of the constrained impersonation that has allowed that, such as `impersonate:user-info`.
+    #[serde(
+        rename = "authenticationMetadata",
+        serialize_with = "constrained",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub impersonation_constraint: Option<String>,
     /// Where the request comes from: what proxies have said, and the other end of the connection last.
     #[serde(rename = "sourceIPs", skip_serializing_if = "Vec::is_empty")]
     pub source_ips: Vec<IpAddr>,
@@ -156,6 +163,10 @@ impl ResponseStatus {
         let (status, message, reason) = (part("/status"), part("/message"), part("/reason"));
         Self { status, message, reason, details, code, ..Self::default() }
     }
+}
+
+fn constrained<S: Serializer>(verb: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map([("impersonationConstraint", verb)])
 }
 
 impl Event {

@@ -134,7 +134,7 @@ impl Rule {
         }
         for of in &self.resources {
             let complaints = names::dns1123_subdomain(&of.group);
-            if !of.group.is_empty() && !complaints.is_empty() {
+            if !matches!(of.group.as_str(), "" | "*") && !complaints.is_empty() {
                 let path = format!("{path}.resources.group");
                 errors.push(FieldError::invalid(path, of.group.as_str(), complaints.join(",")));
             }
@@ -175,7 +175,7 @@ fn covers(rule: &str, path: &str) -> bool {
 impl Resources {
     fn matches(&self, info: &RequestInfo) -> bool {
         let named = self.names.is_empty() || self.names.contains(&info.name);
-        self.group == info.group
+        (self.group == info.group || self.group == "*")
             && (self.resources.is_empty()
                 || named && self.resources.iter().any(|rule| is_resource(rule, info)))
     }

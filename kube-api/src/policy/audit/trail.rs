@@ -150,9 +150,10 @@ impl Open {
 
 impl Trail {
     /// The request is made for somebody else.
-    pub(crate) fn acts_as(&mut self, user: &User) {
+    pub(crate) fn acts_as(&mut self, user: &User, constraint: Option<String>) {
         if let Some(open) = &mut self.0 {
             open.event.impersonated_user = Some(user.clone());
+            open.event.impersonation_constraint = constraint;
         }
     }
 

@@ -1,5 +1,7 @@
 //! Requests on behalf of somebody else.
 
+mod constrained;
+
 use std::collections::BTreeMap;
 
 use http::HeaderMap;
@@ -10,6 +12,7 @@ use kube_api_storage::user::AUTHENTICATED;
 use kube_api_storage::user::User;
 
 use super::{Authorizer, Question};
+pub(crate) use constrained::associated_node;
 
 const PREFIX: &str = "impersonate-";
 const EXTRA: &str = "impersonate-extra-";
@@ -28,21 +31,37 @@ struct Wanted {
 
 /// The user that a request is made for: the caller, or whom the headers name if the caller may impersonate all that they name. The
 /// headers are taken out, so that nobody behind this server follows them again.
+///
+/// With the caller's `request`, constrained permissions are tried first; the verb of the one that holds is returned too.
 pub(crate) async fn impersonate(
     headers: &mut HeaderMap,
     caller: User,
+    request: Option<Question>,
     authorizer: &dyn Authorizer,
-) -> Result<User> {
-    let Some(wanted) = Wanted::take(headers)? else { return Ok(caller) };
-    for question in wanted.questions(&caller) {
+) -> Result<(User, Option<String>)> {
+    let Some(mut wanted) = Wanted::take(headers)? else { return Ok((caller, None)) };
+    let constraint = match request {
+        Some(request) => wanted.constraint(&request, authorizer).await,
+        None => None,
+    };
+    if constraint.is_none() {
+        first_refusal(wanted.questions(&caller), authorizer).await?;
+    } else if wanted.node().is_some() {
+        wanted.groups = vec!["system:nodes".to_owned()];
+    }
+    let user = wanted.user();
+    tracing::debug!(caller = caller.name, user = user.name, groups = ?user.groups, "impersonating user");
+    Ok((user, constraint))
+}
+
+async fn first_refusal(questions: Vec<Question>, authorizer: &dyn Authorizer) -> Result<()> {
+    for question in questions {
         let verdict = authorizer.judge(&question).await;
         if !verdict.is_allowed() {
             return Err(question.attributes.refusal(verdict.reason()));
         }
     }
-    let user = wanted.user();
-    tracing::debug!(caller = caller.name, user = user.name, groups = ?user.groups, "impersonating user");
-    Ok(user)
+    Ok(())
 }
 
 /// Namespace and name of a service account's user name.
@@ -91,19 +110,24 @@ impl Wanted {
 
     /// Everything that the caller must be allowed to, in upstream's order.
     fn questions(&self, caller: &User) -> Vec<Question> {
-        let ask = |[group, resource, part]: [&str; 3], namespace: &str, name: &str| {
-            Question::of_resource(caller, "impersonate", [group, resource, part], namespace, name)
+        let (resource, namespace, name) = match account(&self.user) {
+            Some((namespace, name)) => ("serviceaccounts", namespace, name),
+            None => ("users", "", self.user.as_str()),
         };
-        let mut questions = vec![match account(&self.user) {
-            Some((namespace, name)) => ask(["", "serviceaccounts", ""], namespace, name),
-            None => ask(["", "users", ""], "", &self.user),
-        }];
-        questions.extend(self.groups.iter().map(|group| ask(["", "groups", ""], "", group)));
+        let identity = Question::of_resource(caller, "impersonate", ["", resource, ""], namespace, name);
+        [vec![identity], self.details(caller, "impersonate", "")].concat()
+    }
+
+    /// The questions about all but the name. `groups_in` is the API group of the resource `groups`.
+    fn details(&self, caller: &User, verb: &str, groups_in: &str) -> Vec<Question> {
+        let ask = |resource: [&str; 3], name: &str| Question::of_resource(caller, verb, resource, "", name);
+        let mut questions =
+            Vec::from_iter(self.groups.iter().map(|group| ask([groups_in, "groups", ""], group)));
         for (key, values) in &self.extra {
-            questions.extend(values.iter().map(|value| ask([AUTHENTICATION, "userextras", key], "", value)));
+            questions.extend(values.iter().map(|value| ask([AUTHENTICATION, "userextras", key], value)));
         }
         if !self.uid.is_empty() {
-            questions.push(ask([AUTHENTICATION, "uids", ""], "", &self.uid));
+            questions.push(ask([AUTHENTICATION, "uids", ""], &self.uid));
         }
         questions
     }

@@ -83,7 +83,7 @@ pub use webhook::{
 
 pub(crate) use account::Tokens;
 pub(crate) use authenticate::{Authenticator, Objects};
-pub(crate) use impersonate::impersonate;
+pub(crate) use impersonate::{associated_node, impersonate};
 pub(crate) use node::{What, node_of, of_pod};
 pub(crate) use start::start;
 pub(crate) use step::has;

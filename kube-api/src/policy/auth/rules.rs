@@ -46,6 +46,7 @@ const NODE: &[Rule] = &[
     (&["get"], "", "persistentvolumes", Which::Named),
     (FOLLOW, "", "services", Which::Any),
     (READ, "node.k8s.io", "runtimeclasses", Which::Any),
+    (READ, "certificates.k8s.io", "clustertrustbundles", Which::Any),
     // What a stock kubelet does not start without, or judges its own callers by.
     (&["patch"], "", "persistentvolumeclaims/status", Which::Named),
     (&["get"], "storage.k8s.io", "volumeattachments", Which::Named),

@@ -8,7 +8,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Process;
+pub(super) struct Process(pub(super) kube_api_schema::Level);
 
 /// In a second, for whoever reads times of processes.
 const TICKS: f64 = 100.0;
@@ -33,11 +33,11 @@ impl Collector for Process {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let help = "A metric with a constant '1' value labeled by the version of the API that is served";
         let mut family = encoder.encode_descriptor("kubernetes_build_info", help, None, MetricType::Gauge)?;
-        let minor = kube_api_schema::level::MINOR.to_string();
+        let minor = self.0.minor().to_string();
         let labels = [
             ("major", "1"),
             ("minor", minor.as_str()),
-            ("git_version", kube_api_schema::level::VERSION),
+            ("git_version", self.0.version()),
             ("compiler", "rustc"),
         ];
         ConstGauge::new(1i64).encode(family.encode_family(&labels)?)?;

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kinds;
+use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_store::{KeyValue, RangeRequest, Store};
 
@@ -24,8 +25,8 @@ type Folders = HashMap<Vec<u8>, Vec<u8>>;
 
 /// Upstream's folders by ours, and ours by upstream's.
 static FOLDERS: LazyLock<[Folders; 2]> = LazyLock::new(|| {
-    let stored =
-        Kinds::builtin().iter().map(|kind| &kind.storage).filter(|it| !EXTENSIONS.contains(&&*it.group));
+    let kinds = Level::ALL.iter().flat_map(|level| Kinds::at(*level).iter());
+    let stored = kinds.map(|kind| &kind.storage).filter(|it| !EXTENSIONS.contains(&&*it.group));
     let pairs = stored.map(|it| {
         let (group, plural) = (if it.group.is_empty() { "core" } else { &it.group }, &*it.plural);
         let theirs = RENAMED.iter().find(|(known, _)| *known == plural).map_or(plural, |(_, folder)| folder);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kinds;
+use kube_api_schema::Level;
 use kube_store::KeyValue;
 
 use crate::encrypt::ENCRYPTED;
@@ -11,8 +12,8 @@ use crate::stock::Translation;
 
 /// Folders that a stock server calls otherwise than their resource.
 const STOCK: [&str; 4] = ["minions", "controllers", "ingress", "podsecuritypolicy"];
-/// Folders that hold no objects, and that a stock server has too, or kine.
-const SHARED: [&str; 4] = ["health", "masterleases", "peerserverleases", "ranges"];
+/// Folders that hold no objects, and that a stock server has too, or kine; and that of the level.
+const SHARED: [&str; 5] = ["health", "level", "masterleases", "peerserverleases", "ranges"];
 /// How values in protobuf and in CBOR begin.
 const BINARY: [&[u8]; 2] = [b"k8s\0", b"\xd9\xd9\xf7"];
 
@@ -93,7 +94,7 @@ impl Findings {
 
     /// Notes a stock cluster's key; whether its value is encrypted or an object.
     pub(super) fn decode(&mut self, keys: &impl Translation, found: &KeyValue) -> bool {
-        match crate::stock::decode(found) {
+        match crate::stock::decode(Level::default(), found) {
             _ if found.value.starts_with(ENCRYPTED) => true,
             Ok(object) => object.is_some(),
             Err(why) => {

@@ -44,6 +44,10 @@ pub(crate) fn admin(server: &ApiServer) -> Caller<'_> {
 }
 
 impl Caller<'_> {
+    pub(crate) fn with(self, headers: &[(&'static str, &'static str)]) -> Self {
+        Self { headers: headers.to_vec(), ..self }
+    }
+
     pub(crate) async fn send(&self, method: &str, target: &str, body: Value) -> Answer {
         let kind = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let mut request = Request::builder().method(method).uri(target).header("content-type", kind);

@@ -19,7 +19,7 @@ pub(super) fn greeting(flags: &Flags) -> String {
         (_, Runtime::Cri(_)) => "containers run in a CRI runtime",
     };
     let place = if flags.static_pods { "as static pods" } else { "in one process" };
-    format!("Kubernetes v1.35 {place}, state in {}; {how}", flags.data_dir.display())
+    format!("Kubernetes {place}, state in {}; {how}", flags.data_dir.display())
 }
 
 /// What runs, and what to try next.
@@ -30,6 +30,7 @@ pub(super) async fn summary(flags: &Flags, client: &Client) -> Result<String, Fa
     let services = objects::namespaced::<Service>(client, "default").list(&all).await?.items;
     let name = |object: &DynamicObject| object.metadata.name.clone().unwrap_or_default();
     let mut text = String::from("\n");
+    let _ = writeln!(text, "  version   {}", client.apiserver_version().await?.git_version);
     let _ = writeln!(text, "  nodes     {}", list(&nodes.iter().map(name).collect()));
     let _ = writeln!(text, "  pods      {}", list(&pods.iter().map(name).collect()));
     for service in &services {

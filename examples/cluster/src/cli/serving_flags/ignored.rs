@@ -39,4 +39,4 @@ const METRICS: &str = "the set of metrics is fixed";
 const PROFILING: &str = "profiling endpoints are not served";
 const PROXY: &str = "request header authentication is not supported";
 const SERVING: &str = "the port is not shared, and HTTP/1.1 and HTTP/2 are always both served";
-const VERSION: &str = "version emulation is not supported";
+const VERSION: &str = "only the API server has an emulated version";

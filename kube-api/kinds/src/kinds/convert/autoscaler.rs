@@ -1,6 +1,7 @@
 //! The two versions of autoscalers. The first has fields for the processor's utilization only, and carries the rest in
 //! annotations, so that a client of it that reads and writes an object loses nothing.
 
+use kube_api_schema::Level;
 use kube_api_schema::object::{field_mut, map_mut};
 use serde_json::{Value, json};
 
@@ -83,8 +84,8 @@ pub(in crate::kinds) fn to_v2(object: &mut Value) {
         field_mut(object, part).insert(field.to_owned(), value);
     }
     processor(object);
-    // Annotations can say anything.
-    if let Some(schema) = definition("autoscaling", "v2", "HorizontalPodAutoscaler") {
+    // Annotations can say anything. They carry only what every level has.
+    if let Some(schema) = definition(Level::V1_35, "autoscaling", "v2", "HorizontalPodAutoscaler") {
         schema.mend(object);
     }
 }

@@ -11,7 +11,9 @@ pub(super) fn own(group: &str, kind: &str) -> Option<Rules> {
     Some(match (group, kind) {
         ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy")
         | ("flowcontrol.apiserver.k8s.io", _)
+        | ("certificates.k8s.io", "PodCertificateRequest")
         | ("networking.k8s.io", "ServiceCIDR")
+        | ("resource.k8s.io", "DeviceTaintRule")
         | ("storage.k8s.io", "VolumeAttachment") => Rules { status: only_status, ..Rules::NONE },
         ("resource.k8s.io", "ResourceClaim") => Rules { status: device_status, ..Rules::NONE },
         ("apiregistration.k8s.io", "APIService") => api_service(),

@@ -8,6 +8,7 @@ mod definition;
 mod extensions;
 mod fields;
 mod label_keys;
+mod later;
 mod lifecycle;
 mod pod;
 mod reference;
@@ -20,6 +21,7 @@ mod workload;
 use std::fmt;
 use std::sync::Arc;
 
+use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
@@ -165,11 +167,13 @@ impl Strategy for Rules {
 }
 
 /// The strategy of a built-in kind.
-pub(super) fn strategy(group: &str, kind: &str) -> Arc<dyn Strategy> {
-    let (defaults, checks) = (Defaults::of(&format!("{group}/{kind}")), Table::builtin(group, kind));
+pub(super) fn strategy(level: Level, group: &str, kind: &str) -> Arc<dyn Strategy> {
+    let (defaults, checks) =
+        (Defaults::of(level, &format!("{group}/{kind}")), Table::builtin(level, group, kind));
     let (lifecycle, versions) = (lifecycle::lifecycle(group, kind), convert::versions(group, kind));
     let rules = Rules { tidy: tidy::lines(group, kind), ..own(group, kind).unwrap_or(Rules::NONE) };
-    let schema = if rules.pods.is_empty() { None } else { schema_of(group, kind) };
+    let rules = later::at(level, group, kind, rules);
+    let schema = if rules.pods.is_empty() { None } else { schema_of(level, group, kind) };
     let versions = versions.unwrap_or(convert::SAME);
     Arc::new(Rules { defaults, checks, schema, lifecycle, versions, ..rules })
 }
@@ -213,7 +217,7 @@ fn own(group: &str, kind: &str) -> Option<Rules> {
 }
 
 /// Every kind that describes pods is of version 1.
-fn schema_of(group: &str, kind: &str) -> Option<SchemaRef> {
+fn schema_of(level: Level, group: &str, kind: &str) -> Option<SchemaRef> {
     let package = if group.is_empty() { "core" } else { group };
-    kube_api_schema::schema::builtin(&format!("io.k8s.api.{package}.v1.{kind}"))
+    kube_api_schema::schema::builtin_at(level, &format!("io.k8s.api.{package}.v1.{kind}"))
 }

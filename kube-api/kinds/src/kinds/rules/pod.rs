@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 use super::defaults::Defaults;
 use super::reference::is_latest;
 use super::{Rules, app_armor, label_keys, list, tidy, warnings};
+use kube_api_schema::Level;
 use kube_api_schema::pointer::Reach;
 use kube_api_values::quantity::Quantity;
 use kube_api_values::totals::{is_shared, of_containers};
 
-static SPEC: LazyLock<Defaults> = LazyLock::new(|| Defaults::of("PodSpec"));
+static SPEC: LazyLock<Defaults> = LazyLock::new(|| Defaults::of(Level::default(), "PodSpec"));
 
 /// Every list of containers in a pod's specification.
 pub(super) const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
@@ -34,7 +35,7 @@ pub(super) fn default_template(object: &mut Value, pointer: &str) {
 }
 
 /// A status that says nothing about the class leaves it as it is.
-fn same_class(new: &mut Value, old: &Value) {
+pub(super) fn same_class(new: &mut Value, old: &Value) {
     if new["status"]["qosClass"].is_null() {
         super::restore(new, old, "status", "qosClass");
     }

@@ -2,19 +2,21 @@
 
 use std::sync::LazyLock;
 
+use kube_api_schema::Level::V1_37;
 use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
 use super::check::Check::{
-    AtLeast, AtMost, Forbidden, Format, Known, Like, Must, Named, NotNegative, Required, Supported, When,
-    With,
+    AtLeast, AtMost, Before, Forbidden, Format, Known, Like, Must, Named, NotNegative, Required, Since,
+    Supported, When, With,
 };
-use super::{Check, Checks, Errors, Line, Path, SPEC, formats, has, names, number, resources, text};
+use super::{Check, Checks, Errors, Line, Path, SPEC, formats, has, items, names, number, resources, text};
 use crate::kinds::convert::autoscaler::to_v2;
 
 pub(super) const AUTOSCALER: &[Line] = &[
-    ("spec!.minReplicas", AtLeast(1, "must be greater than or equal to 1")),
+    ("spec!.minReplicas", Before(V1_37, &[("", AtLeast(1, "must be greater than or equal to 1"))])),
+    ("", Since(V1_37, &[("spec.minReplicas", NotNegative), ("", With(wakes_up))])),
     ("spec!", With(most)),
     ("spec.scaleTargetRef", Like(REFERENCE)),
     ("spec.scaleTargetRef", With(grouped)),
@@ -172,5 +174,20 @@ fn positive(errors: &mut Errors, amount: &Value, path: &Path<'_>) {
     let parsed = amount.as_str().and_then(|amount| amount.parse::<Quantity>().ok());
     if parsed.is_some_and(|amount| amount.nanos() <= 0) {
         errors.add(FieldError::invalid(path, amount.clone(), "must be positive"));
+    }
+}
+
+/// Without pods only a metric from elsewhere can ask for one.
+fn wakes_up(errors: &mut Errors, autoscaler: &Value, _: &Path<'_>) {
+    if number(&autoscaler["spec"], "minReplicas") != Some(0) {
+        return;
+    }
+    let mut second = autoscaler.clone();
+    if second["apiVersion"] == "autoscaling/v1" {
+        to_v2(&mut second);
+    }
+    if !items(&second["spec"], "metrics").iter().any(|it| matches!(text(it, "type"), "Object" | "External")) {
+        let why = "must specify at least one Object or External metric to support scaling to zero replicas";
+        errors.add(FieldError::forbidden("spec.metrics", why));
     }
 }

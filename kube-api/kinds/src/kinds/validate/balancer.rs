@@ -40,7 +40,7 @@ mod tests {
     use kube_api_schema::field::FieldError;
 
     fn status_update(new: &Value, old: &Value) -> Vec<FieldError> {
-        Table::builtin("", "Service").status(new, old)
+        Table::builtin(Default::default(), "", "Service").status(new, old)
     }
 
     fn service(ty: &str, ingress: &[Value]) -> Value {

@@ -51,7 +51,7 @@ fn certificate_request(errors: &mut Errors, spec: &Value, path: &Path<'_>) {
 }
 
 /// `example.com/name`: who signs.
-fn signer_name(name: &str) -> Vec<String> {
+pub(super) fn signer_name(name: &str) -> Vec<String> {
     let mut parts = name.split('/');
     let (Some(domain), Some(path), None) = (parts.next(), parts.next(), parts.next()) else {
         return vec![

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
@@ -58,6 +59,10 @@ pub(super) enum Check {
     Like(&'static [Line]),
     /// What these lines say, if this holds of the value.
     When(fn(&Value) -> bool, &'static [Line]),
+    /// What these lines say, from this level on.
+    Since(Level, &'static [Line]),
+    /// What these lines say, below this level.
+    Before(Level, &'static [Line]),
     /// What this says, under the name that upstream's complaints give the field.
     Called(&'static str, &'static Check),
     /// In an update: as it was.

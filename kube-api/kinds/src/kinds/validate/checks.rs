@@ -9,6 +9,7 @@
 //! Lines that begin alike are walked together, so that complaints come in the order in which upstream finds them: all about
 //! one element, then all about the next. Nothing is written down as long as nothing is wrong.
 
+use kube_api_schema::Level;
 use serde_json::Value;
 
 use super::{Check, Errors, Line, Path, ROOT, Reach};
@@ -56,14 +57,19 @@ impl<'v> Spot<'v> {
 impl Checks {
     pub(super) const NONE: Self = Self(Vec::new());
 
-    /// The lines that are about a value as it stands.
+    /// The lines that are about a value as it stands, if they are the same at every level.
     pub(super) fn new(lines: &[Line]) -> Self {
-        Self(nodes(lines, |check| !check.compares()))
+        Self::at(Level::LATEST, lines)
+    }
+
+    /// The lines that are about a value as it stands.
+    pub(super) fn at(level: Level, lines: &[Line]) -> Self {
+        Self(nodes(level, lines, |check| !check.compares()))
     }
 
     /// The lines that are about what an update changes.
-    pub(super) fn of_changes(lines: &[Line]) -> Self {
-        Self(nodes(lines, Check::compares))
+    pub(super) fn of_changes(level: Level, lines: &[Line]) -> Self {
+        Self(nodes(level, lines, Check::compares))
     }
 
     /// Whatever is wrong with `value`, which lies at `path`.
@@ -79,12 +85,16 @@ impl Checks {
     }
 }
 
-fn nodes(lines: &[Line], wanted: fn(Check) -> bool) -> Vec<Node> {
+fn nodes(level: Level, lines: &[Line], wanted: fn(Check) -> bool) -> Vec<Node> {
     let mut all = Vec::new();
     for (path, check) in lines {
-        let inside = |lines: &[Line]| Some(nodes(lines, wanted)).filter(|nodes| !nodes.is_empty());
+        let inside = |lines: &[Line]| Some(nodes(level, lines, wanted)).filter(|nodes| !nodes.is_empty());
         let node = match *check {
-            Check::Like(lines) => inside(lines).map(|nodes| Node::When(|_| true, nodes)),
+            Check::Since(first, _) if level < first => None,
+            Check::Before(end, _) if level >= end => None,
+            Check::Like(lines) | Check::Since(_, lines) | Check::Before(_, lines) => {
+                inside(lines).map(|nodes| Node::When(|_| true, nodes))
+            }
             Check::When(holds, lines) => inside(lines).map(|nodes| Node::When(holds, nodes)),
             Check::Called(name, check) => inside(&[("", *check)]).map(|nodes| Node::Called(name, nodes)),
             check => wanted(check).then_some(Node::Here(check)),

@@ -33,6 +33,19 @@ pub(super) const SLICE: &[Line] = &[
     ("spec.driver|nodeName", Immutable),
 ];
 
+pub(super) const TAINT_RULE: &[Line] = &[
+    ("spec.deviceSelector.driver", When(Value::is_string, &[("", storage::DRIVER_NAME)])),
+    ("spec.deviceSelector.pool", When(Value::is_string, &[("", POOL_NAME)])),
+    ("spec.deviceSelector.device", Text(names::dns1123_label)),
+    ("spec!.taint!", Like(TAINT)),
+];
+
+const TAINT: &[Line] = &[
+    ("key", Text(names::label_key)),
+    ("value", Text(names::label_value)),
+    ("effect", OneOf(device::EFFECTS)),
+];
+
 pub(super) const POOL_NAME: Check = Like(&[("", Required("")), ("", MaxBytes(253)), ("", With(pool))]);
 
 const PLACES: [&str; 4] = ["nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection"];
@@ -55,9 +68,7 @@ const DEVICE: &[Line] = &[
     ("attributes[].string|version", MaxBytes(64)),
     ("attributes[]", Required(ONE_VALUE)),
     ("attributes[]", Must(|fact| size(fact) < 2, ONE_VALUE)),
-    ("taints[].key", Text(names::label_key)),
-    ("taints[].value", Text(names::label_value)),
-    ("taints[].effect", OneOf(device::EFFECTS)),
+    ("taints[]", Like(TAINT)),
     ("consumesCounters[].counterSet|counters", Required("")),
 ];
 const ONE_VALUE: &str = "exactly one value must be specified";

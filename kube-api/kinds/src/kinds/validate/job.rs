@@ -2,15 +2,16 @@
 
 use std::sync::LazyLock;
 
+use kube_api_schema::Level::V1_36;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::selector::LabelSelector;
 use serde_json::{Value, json};
 
-use super::check::Check::{Immutable, Known, MaxBytes, NotNegative, Update, When, With};
+use super::check::Check::{Before, Immutable, Known, MaxBytes, NotNegative, Since, Update, When, With};
 use super::network::domain_prefixed;
 use super::{
-    Checks, Errors, Line, Path, Reach, SPEC, failure, has, indexes, is_new, is_true, names, number, pod,
-    selector_of_template, text,
+    Checks, Errors, Line, Path, Reach, SPEC, failure, has, indexes, is_new, is_true, items, names, number,
+    pod, selector_of_template, text,
 };
 
 pub(super) const JOB: &[Line] = &[
@@ -20,17 +21,40 @@ pub(super) const JOB: &[Line] = &[
     ("", With(host_names)),
     ("spec", Update(completions)),
     ("spec.selector", Immutable),
-    ("", Update(same_pods)),
+    ("", Before(V1_36, &[("", Update(same_pods))])),
+    ("", Since(V1_36, &[("", Update(same_pods_unless_suspended))])),
     ("spec.completionMode|podFailurePolicy|backoffLimitPerIndex|managedBy|successPolicy", Immutable),
 ];
 
 /// What a job's pods look like is decided once. Until it starts, it may still be said where they run.
 fn same_pods(new: &Value, old: &Value) -> Vec<FieldError> {
+    same_but(new, old, is_true(&old["spec"], "suspend") && !has(&old["status"], "startTime"), directives)
+}
+
+/// Whenever a suspended job has no pods, it may be said where they run and with which resources.
+fn same_pods_unless_suspended(new: &Value, old: &Value) -> Vec<FieldError> {
+    let status = &old["status"];
+    let is_seen =
+        items(status, "conditions").iter().any(|it| it["type"] == "Suspended" && it["status"] == "True");
+    let is_idle = number(status, "active").unwrap_or(0) == 0 && (is_seen || !has(status, "startTime"));
+    same_but(new, old, is_true(&old["spec"], "suspend") && is_idle, |template| {
+        directives(template);
+        for list in ["/spec/containers", "/spec/initContainers"] {
+            for container in template.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+                if let Some(Value::Object(resources)) = container.get_mut("resources") {
+                    resources.retain(|key, _| key == "claims");
+                }
+            }
+        }
+    })
+}
+
+/// While a job `waits`, what `strip` takes out of its template may change.
+fn same_but(new: &Value, old: &Value, waits: bool, strip: fn(&mut Value)) -> Vec<FieldError> {
     let (now, then) = (&new["spec"]["template"], &old["spec"]["template"]);
-    let waits = is_true(&old["spec"], "suspend") && !has(&old["status"], "startTime");
     let rest = |template: &Value| {
         let mut template = template.clone();
-        directives(&mut template);
+        strip(&mut template);
         template
     };
     if now == then || (waits && rest(now) == rest(then)) {

@@ -2,22 +2,32 @@
 
 use std::sync::LazyLock;
 
+use kube_api_schema::Level::V1_36;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Format, Immutable, MaxBytes, Named, Required, Supported, Text, With};
+use super::check::Check::{
+    Before, Format, Immutable, Like, MaxBytes, Named, Required, Since, Supported, Text, With,
+};
 use super::{Checks, Errors, Line, Path, Reach, formats, is_new, items, names, number, text};
 
 pub(super) const INGRESS: &[Line] = &[
     ("spec!", With(either)),
+    ("spec.defaultBackend", Like(SERVICE_NAME)),
     ("spec.defaultBackend", With(backend)),
     ("spec.rules[].host", With(host)),
     ("spec.rules[].http.paths", Required("")),
     ("spec.rules[].http.paths[]", With(path)),
+    ("spec.rules[].http.paths[].backend", Like(SERVICE_NAME)),
     ("spec.tls[].hosts[]", Text(formats::host)),
     ("spec.tls[].secretName", Format(names::dns1123_subdomain)),
     ("spec.ingressClassName", Text(names::dns1123_subdomain)),
     ("", With(class)),
+];
+
+const SERVICE_NAME: &[Line] = &[
+    ("", Before(V1_36, &[("service.name", Format(names::dns1035_label))])),
+    ("", Since(V1_36, &[("service.name", Format(names::dns1123_label))])),
 ];
 
 pub(super) const INGRESS_CLASS: &[Line] = &[
@@ -104,9 +114,7 @@ fn backend(errors: &mut Errors, backend: &Value, path: &Path<'_>) {
         (None, Some(resource)) => return reference(errors, resource, &path.to("resource")),
         (Some(service), None) => service,
     };
-    if errors.required(service, &path.to("service"), "name") {
-        errors.format(&path.to("service"), "name", text(service, "name"), names::dns1035_label);
-    }
+    errors.required(service, &path.to("service"), "name");
     let port = service.get("port").unwrap_or(&Value::Null);
     let (name, number) = (text(port, "name"), number(port, "number").filter(|n| *n != 0));
     let of_port = path.to("service.port");

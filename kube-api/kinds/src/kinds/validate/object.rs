@@ -2,14 +2,18 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value};
 
-use super::check::Check::{AtLeast, Immutable, NotNegative, Object, Required, Update, When, With};
+use super::check::Check::{AtLeast, Immutable, NotNegative, Object, Required, Since, Update, When, With};
 use super::{Errors, Line, Path, Reach, formats, is_true, names, text};
 
 pub(super) const CONFIG_MAP: &[Line] = &[("", Object(config_map)), ("", Update(sealed))];
 pub(super) const SECRET: &[Line] = &[("", Object(secret)), ("type", Immutable), ("", Update(sealed))];
+pub(super) const MIGRATION: &[Line] =
+    &[("spec!", Since(Level::V1_37, &[("resource!.resource", Required("")), ("", Immutable)]))];
+
 pub(super) const LEASE: &[Line] = &[
     ("spec.leaseDurationSeconds", AtLeast(1, "must be greater than 0")),
     ("spec.leaseTransitions", NotNegative),

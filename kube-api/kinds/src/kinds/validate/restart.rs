@@ -1,4 +1,4 @@
-//! When a container starts again, if it has rules of its own for that.
+//! When a container starts again, if it has rules of its own for that. Which actions there are depends on the level: [`super::pod_level`].
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
@@ -19,8 +19,6 @@ pub(super) fn rules(errors: &mut Errors, container: &Value, path: &Path<'_>) {
         errors.add(FieldError::too_long(path.to(RULES), MAX_RULES));
     }
     for (path, rule) in each(container, path, RULES) {
-        // `RestartAllContainers` belongs to a feature that upstream has turned off.
-        errors.one_of_if_given(rule, &path, "action", &["Restart"]);
         let at = path.to("exitCodes");
         match rule.field("exitCodes") {
             None => errors.add(FieldError::required(at, "must be specified")),
@@ -34,15 +32,8 @@ pub(super) fn rules(errors: &mut Errors, container: &Value, path: &Path<'_>) {
     }
 }
 
-/// An init container has them only while it is one that ends.
 pub(super) fn rules_of_init(errors: &mut Errors, container: &Value, path: &Path<'_>) {
-    match text(container, "restartPolicy") {
-        "" => {}
-        "Always" if items(container, RULES).is_empty() => {}
-        "Always" => {
-            let detail = "restartPolicyRules are not allowed for init containers with restart policy Always";
-            errors.add(FieldError::forbidden(path.to(RULES), detail));
-        }
-        _ => rules(errors, container, path),
+    if !text(container, "restartPolicy").is_empty() {
+        rules(errors, container, path);
     }
 }

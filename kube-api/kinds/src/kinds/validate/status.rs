@@ -1,10 +1,12 @@
 //! What controllers say about objects.
 
+use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::Check::{
-    AtLeast, Grows, Like, MaxBytes, Named, NotAbove, NotNegative, Required, Supported, Text, Unique, With,
+    AtLeast, Grows, Like, MaxBytes, MaxItems, Named, NotAbove, NotNegative, Required, Since, Supported, Text,
+    Unique, With,
 };
 use super::{Check, Errors, Line, Path, has, names, persistent, resources, text};
 
@@ -56,6 +58,10 @@ pub(super) const POLICY: &[Line] = &[
     ("status.typeChecking.expressionWarnings[].warning|fieldRef", Required("")),
     ("status", Like(CONDITIONS)),
 ];
+
+pub(super) const TAINT_RULE: &[Line] = &[("status.conditions", MaxItems(8)), ("status", Like(CONDITIONS))];
+
+pub(super) const MIGRATION: &[Line] = &[("status", Since(Level::V1_37, CONDITIONS))];
 
 pub(super) const API_SERVICE: &[Line] =
     &[("status.conditions[].status", Supported(&["True", "False", "Unknown"]))];

@@ -1,14 +1,15 @@
 //! Which kind has which checks.
 
+use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Object, Text, Update, With};
+use super::check::Check::{Object, Since, Text, Update, With};
 use super::{
     Checks, Line, access, allocation, autoscaler, balancer, certificate, claim, classes, cluster_network,
     device, device_slice, endpoints, event, flow, job, job_status, network, network_policy, node, object,
-    persistent, pod, pod_status, quota, ratchet, registration, resources, schedule, service, stateful,
-    status, storage, workload,
+    persistent, pod, pod_certificate, pod_level, pod_status, quota, ratchet, registration, resources,
+    schedule, service, stateful, status, storage, strict_ip, trust_bundle, workload,
 };
 use crate::crd::check::{validate, validate_update};
 
@@ -46,6 +47,8 @@ const KINDS: &[(&str, &str, &[Line], &[Line])] = &[
     ("batch", "CronJob", schedule::CRON_JOB, &[]),
     ("batch", "Job", job::JOB, job_status::STATUS),
     ("certificates", "CertificateSigningRequest", certificate::REQUEST, &[("", Update(certificate::signed))]),
+    ("certificates", "ClusterTrustBundle", trust_bundle::BUNDLE, &[]),
+    ("certificates", "PodCertificateRequest", pod_certificate::REQUEST, pod_certificate::STATUS),
     ("coordination", "Lease", object::LEASE, &[]),
     ("discovery", "EndpointSlice", endpoints::SLICE, &[]),
     ("events", "Event", event::IN_SERIES, &[]),
@@ -63,6 +66,7 @@ const KINDS: &[(&str, &str, &[Line], &[Line])] = &[
     ("rbac", "Role", access::ROLE, &[]),
     ("rbac", "RoleBinding", access::ROLE_BINDING, &[]),
     ("resource", "DeviceClass", device::CLASS, &[]),
+    ("resource", "DeviceTaintRule", device_slice::TAINT_RULE, status::TAINT_RULE),
     ("resource", "ResourceClaim", device::CLAIM, allocation::STATUS),
     ("resource", "ResourceClaimTemplate", device::TEMPLATE, &[]),
     ("resource", "ResourceSlice", device_slice::SLICE, &[]),
@@ -73,6 +77,7 @@ const KINDS: &[(&str, &str, &[Line], &[Line])] = &[
     ("storage", "StorageClass", storage::CLASS, &[]),
     ("storage", "VolumeAttachment", storage::ATTACHMENT, storage::ATTACHED),
     ("storage", "VolumeAttributesClass", storage::ATTRIBUTES, &[]),
+    ("storagemigration", "StorageVersionMigration", object::MIGRATION, status::MIGRATION),
 ];
 
 /// Groups in which a finalizer needs no domain.
@@ -97,16 +102,21 @@ impl Table {
         status_changes: Checks::NONE,
     };
 
-    pub(in crate::kinds) fn builtin(group: &str, kind: &str) -> Self {
+    pub(in crate::kinds) fn builtin(level: Level, group: &str, kind: &str) -> Self {
         let group = group.split('.').next().unwrap_or(group);
         let row = KINDS.iter().find(|row| (row.0, row.1) == (group, kind));
         let (lines, status) = row.map(|row| (row.2, row.3)).unwrap_or_default();
         let is_lax = ANY_FINALIZER.contains(&group) || (group, kind) == ("", "Event");
+        let (ips, status_ips) = strict_ip::lines(kind);
+        let mut lines =
+            [if is_lax { &[] } else { FINALIZERS }, lines, &[("", Since(Level::V1_36, ips))]].concat();
+        lines.extend(pod_level::line(group, kind));
+        let status = [status, &[("", Since(Level::V1_36, status_ips))]].concat();
         Self {
-            object: Checks::new(&[if is_lax { &[] } else { FINALIZERS }, lines].concat()),
-            changes: Checks::of_changes(lines),
-            status: Checks::new(status),
-            status_changes: Checks::of_changes(status),
+            object: Checks::at(level, &lines),
+            changes: Checks::of_changes(level, &lines),
+            status: Checks::at(level, &status),
+            status_changes: Checks::of_changes(level, &status),
         }
     }
 

@@ -6,9 +6,12 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{AtLeast, AtMost};
+use super::check::Check::{AtLeast, AtMost, When};
 use super::downward::{FILE_FIELDS, field_reference, resource_reference};
-use super::{Checks, Errors, Line, Path, Reach, each, formats, items, names, source, text};
+use super::{
+    Checks, Errors, Line, Path, Reach, each, formats, items, names, pod_certificate, source, text,
+    trust_bundle,
+};
 
 /// The volumes of a pod's specification; answers those that containers can use, by name.
 pub(super) fn volumes<'v>(
@@ -87,8 +90,7 @@ fn downward_file(errors: &mut Errors, item: &Value, path: &Path<'_>) {
 pub(super) fn projected<'v>(errors: &mut Errors, volume: &'v Value, path: &Path<'_>) {
     let mut files = BTreeSet::new();
     for (here, source) in each(volume, path, "sources") {
-        let mut distinct = |errors: &mut Errors, file: &'v Value, shown: &str| {
-            let file = text(file, "path");
+        let mut distinct = |errors: &mut Errors, file: &'v str, shown: &str| {
             if !file.is_empty() && !files.insert(file) {
                 errors.add(FieldError::invalid(path, shown, "conflicting duplicate paths"));
             }
@@ -99,12 +101,12 @@ pub(super) fn projected<'v>(errors: &mut Errors, volume: &'v Value, path: &Path<
             errors.required(projection, &here, "name");
             for (here, item) in each(projection, &here, "items") {
                 key_to_path(errors, item, &here);
-                distinct(errors, item, text(projection, "name"));
+                distinct(errors, text(item, "path"), text(projection, "name"));
             }
         }
         for item in source.field("downwardAPI").map(|api| items(api, "items")).into_iter().flatten() {
             downward_file(errors, item, &here.to("downwardAPI"));
-            distinct(errors, item, text(item, "path"));
+            distinct(errors, text(item, "path"), text(item, "path"));
         }
         if let Some(token) = source.field("serviceAccountToken") {
             TOKEN.apply(
@@ -113,6 +115,11 @@ pub(super) fn projected<'v>(errors: &mut Errors, volume: &'v Value, path: &Path<
                 &here.to("serviceAccountToken.expirationSeconds"),
             );
             file(errors, token, path);
+        }
+        CERTIFICATES.apply(errors, source, &here);
+        let of_pod = pod_certificate::FILES.map(|key| text(&source["podCertificate"], key));
+        for file in of_pod.into_iter().chain([text(&source["clusterTrustBundle"], "path")]) {
+            distinct(errors, file, file);
         }
         if source.as_object().is_some_and(|source| source.len() > 1) {
             let detail = "may not specify more than 1 volume type per source";
@@ -124,6 +131,13 @@ pub(super) fn projected<'v>(errors: &mut Errors, volume: &'v Value, path: &Path<
 pub(super) fn downward(errors: &mut Errors, volume: &Value, path: &Path<'_>) {
     items(volume, "items").iter().for_each(|file| downward_file(errors, file, path));
 }
+
+static CERTIFICATES: LazyLock<Checks> = LazyLock::new(|| {
+    Checks::new(&[
+        ("clusterTrustBundle", When(Value::is_object, trust_bundle::PROJECTION)),
+        ("podCertificate", When(Value::is_object, pod_certificate::PROJECTION)),
+    ])
+});
 
 /// How long a token may last.
 pub(super) const TOKEN_SECONDS: &[Line] = &[

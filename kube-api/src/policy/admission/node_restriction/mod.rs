@@ -3,6 +3,7 @@
 
 mod node;
 mod pod;
+mod pod_certificate;
 mod token;
 
 #[cfg(test)]
@@ -95,6 +96,9 @@ impl NodeRestriction {
             ("storage.k8s.io", "csinodes", _) => write.named("CSINode"),
             ("resource.k8s.io", "resourceslices", _) => write.slice(),
             ("certificates.k8s.io", "certificatesigningrequests", "") => write.certificate(),
+            ("certificates.k8s.io", "podcertificaterequests", _) => {
+                write.pod_certificate(&*self.authorizer).await
+            }
             _ => Ok(()),
         }
     }

@@ -34,6 +34,7 @@ pub(in crate::policy::audit) fn event(id: &str, parts: &Parts, info: &RequestInf
         verb: info.verb.as_str().to_owned(),
         user: User::default(),
         impersonated_user: None,
+        impersonation_constraint: None,
         source_ips: sources(parts),
         user_agent: agent(&parts.headers),
         object_ref: target,

@@ -16,11 +16,12 @@ use crate::catalog::Reader;
 use crate::catalog::view::{KindName, Step, follow};
 
 /// The kinds that matter, and which of their objects: a pod that is on no node gives nobody anything.
-const KINDS: [(KindName, &str); 4] = [
+const KINDS: [(KindName, &str); 5] = [
     (("", "pods"), "fieldSelector=spec.nodeName!%3D"),
     (("", "persistentvolumes"), ""),
     (("storage.k8s.io", "volumeattachments"), ""),
     (("resource.k8s.io", "resourceslices"), ""),
+    (("certificates.k8s.io", "podcertificaterequests"), ""),
 ];
 
 /// How long a question waits for an object that would allow it. An agent hears of a pod when the graph does, and may be faster.

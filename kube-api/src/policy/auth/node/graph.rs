@@ -197,6 +197,7 @@ pub(super) fn fact(plural: &str, bytes: &[u8]) -> serde_json::Result<Option<Fact
         "persistentvolumes" => return Ok(volume(&object).map(Fact::Volume)),
         "volumeattachments" => given(What::Attachment, ""),
         "resourceslices" => given(What::Slice, ""),
+        "podcertificaterequests" => given(What::Certificate, &object.metadata.namespace),
         _ => {
             let mut given = given(What::Pod, &object.metadata.namespace);
             given.things.extend(object.references());

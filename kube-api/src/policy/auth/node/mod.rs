@@ -45,7 +45,7 @@ const LEASES: &str = "kube-node-lease";
 
 impl NodeAuthorizer {
     pub(crate) fn new(reader: &Reader) -> Self {
-        Self { relations: Relations::follow(reader), rules: rbac::role_rules("system:node") }
+        Self { relations: Relations::follow(reader), rules: rbac::role_rules(reader.level(), "system:node") }
     }
 
     async fn decide(&self, node: &str, question: &Question) -> Result<(), Refusal> {
@@ -67,6 +67,7 @@ impl NodeAuthorizer {
             ("resource.k8s.io", "resourceclaims", _) => self.get(node, What::ResourceClaim, info).await,
             ("storage.k8s.io", "volumeattachments", _) => self.get(node, What::Attachment, info).await,
             ("resource.k8s.io", "resourceslices", _) => self.slice(node, question).await,
+            ("certificates.k8s.io", "podcertificaterequests", _) => self.certificate(node, question).await,
             ("coordination.k8s.io", "leases", _) => lease(node, info),
             ("storage.k8s.io", "csinodes", _) => csi_node(node, info),
             ("", "nodes", part) => own_node(node, part, info),
@@ -130,6 +131,21 @@ impl NodeAuthorizer {
                 "can only list/watch/deletecollection resourceslices with nodeName field selector".to_owned(),
             ),
             _ => Err("only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch, delete, deletecollection".to_owned()),
+        }
+    }
+
+    async fn certificate(&self, node: &str, question: &Question) -> Result<(), Refusal> {
+        let info = &question.attributes.info;
+        whole(info, "nodes may not access the status subresource of PodCertificateRequests")?;
+        match info.verb.as_str() {
+            // What is created is looked at when it is read.
+            "create" => Ok(()),
+            "get" => self.related(node, What::Certificate, info).await,
+            "list" | "watch" if is_selected(question, node) => Ok(()),
+            "list" | "watch" => {
+                Err("can only list/watch podcertificaterequests with nodeName field selector".to_owned())
+            }
+            verb => Err(format!("nodes may not {verb} podcertificaterequests")),
         }
     }
 

@@ -15,6 +15,7 @@ pub(crate) enum What {
     Account,
     Attachment,
     Slice,
+    Certificate,
 }
 
 /// Where in a pod's specification names are; `[]` stands for every item of a list.

@@ -1,5 +1,6 @@
 //! The table of default roles as objects.
 
+use kube_api_schema::Level;
 use serde_json::{Map, Value, json};
 
 use super::aggregate::due;
@@ -8,8 +9,22 @@ use super::{GROUP, PolicyRule};
 /// A line that begins at the margin names a role, one with a namespace before a slash being no cluster role. After it comes what
 /// holds for the role: `part-of=NAME` and `sum-of=NAME` for aggregation, and the subjects that it is bound to, `bound` alone for a binding
 /// without any. The binding is called like the role unless `as=NAME` says otherwise. The lines below are its rules: verbs, API groups
-/// (`core` has no name), resources and names; or verbs and paths.
-const TABLE: &str = kube_api_schema::level::ROLES;
+/// (`core` has no name), resources and names; or verbs and paths. A role that a later level names again gets more rules.
+fn table(level: Level) -> Vec<(&'static str, Vec<PolicyRule>)> {
+    let (mut roles, mut lines) = (Vec::<(&str, Vec<_>)>::new(), level.roles().peekable());
+    while let Some(head) = lines.next() {
+        let rules = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' '))).filter_map(rule);
+        match roles.iter_mut().find(|(known, _)| is_of(known, head)) {
+            Some((_, known)) => known.extend(rules),
+            None => roles.push((head, rules.collect())),
+        }
+    }
+    roles
+}
+
+fn is_of(head: &str, name: &str) -> bool {
+    head.split(' ').next() == Some(name)
+}
 
 /// One object that every cluster has.
 #[derive(Debug)]
@@ -21,16 +36,8 @@ pub(crate) struct Default {
 }
 
 /// All of them, the aggregated roles filled.
-pub(crate) fn defaults() -> Vec<Default> {
-    let mut defaults = Vec::new();
-    let mut lines = TABLE.lines().filter(|line| !line.starts_with('#')).peekable();
-    while let Some(head) = lines.next() {
-        let mut rules = Vec::new();
-        while let Some(line) = lines.next_if(|line| line.starts_with(' ')) {
-            rules.extend(rule(line));
-        }
-        defaults.extend(objects(head, &rules));
-    }
+pub(crate) fn defaults(level: Level) -> Vec<Default> {
+    let mut defaults = Vec::from_iter(table(level).iter().flat_map(|(head, rules)| objects(head, rules)));
     let due = due(defaults.iter().filter(|made| made.plural == "clusterroles").map(|made| &made.object));
     for due in due {
         let role = defaults.iter_mut().find(|made| made.plural == "clusterroles" && made.name == due.name);
@@ -42,10 +49,8 @@ pub(crate) fn defaults() -> Vec<Default> {
 }
 
 /// The rules of a cluster role that is no sum of others.
-pub(crate) fn role_rules(name: &str) -> Vec<PolicyRule> {
-    let lines = TABLE.lines().filter(|line| !line.starts_with('#'));
-    let below = lines.skip_while(|line| line.split(' ').next() != Some(name)).skip(1);
-    below.take_while(|line| line.starts_with(' ')).filter_map(rule).collect()
+pub(crate) fn role_rules(level: Level, name: &str) -> Vec<PolicyRule> {
+    table(level).into_iter().find(|(head, _)| is_of(head, name)).map(|(_, rules)| rules).unwrap_or_default()
 }
 
 fn rule(line: &str) -> Option<PolicyRule> {

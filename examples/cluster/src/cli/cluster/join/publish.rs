@@ -64,8 +64,13 @@ pub(in crate::cli::cluster) fn publish(
         features: flags.features.clone(),
         ingress_ports: Some([flags.ingress_http_port, flags.ingress_https_port]),
     };
-    let [cluster, kubelet] = settings.objects(&info.server, &shown::first_machine(flags));
-    let settings = [cluster, kubelet, shown::proxy(flags)];
+    let (server, first, proxy) = (info.server.clone(), shown::first_machine(flags), shown::proxy(flags));
+    let settings = move |version: String| {
+        let mut first = first.clone();
+        first["kubernetesVersion"] = version.into();
+        let [cluster, kubelet] = settings.objects(&server, &first);
+        [cluster, kubelet, proxy.clone()]
+    };
     // Of several machines, the one that leads names itself.
     let public = Seat::read(&flags.data_dir)?.is_none().then_some(info);
     let (client, shutdown) = (control_plane.admin(), parts.shutdown.clone());
@@ -83,8 +88,11 @@ pub(in crate::cli::cluster) async fn announce(client: &Client, info: &ClusterInf
     apply(&objects::namespaced::<ConfigMap>(client, "kube-public"), &map).await
 }
 
+/// What anybody may know, and the ConfigMaps for the version that is served.
+type Told<'t> = (Option<&'t ClusterInfo>, &'t (dyn Fn(String) -> [Value; 3] + Sync));
+
 /// Tries until it is written. What is in the way, as a webhook whose pods do not run yet, keeps newcomers out, but is no reason to end a cluster.
-async fn written(client: &Client, told: (Option<&ClusterInfo>, &[Value])) {
+async fn written(client: &Client, told: Told<'_>) {
     let [mut pause, longest] = RETRIES;
     while let Err(error) = write(client, told).await {
         tracing::warn!("no machine can join yet: {}", reach::explained(&*error));
@@ -93,8 +101,8 @@ async fn written(client: &Client, told: (Option<&ClusterInfo>, &[Value])) {
     }
 }
 
-async fn write(client: &Client, (public, settings): (Option<&ClusterInfo>, &[Value])) -> Result<(), Failure> {
-    for map in settings {
+async fn write(client: &Client, (public, settings): Told<'_>) -> Result<(), Failure> {
+    for map in &settings(client.apiserver_version().await?.git_version) {
         apply(&objects::namespaced::<ConfigMap>(client, "kube-system"), map).await?;
     }
     let map = |name| ("configmaps", name);

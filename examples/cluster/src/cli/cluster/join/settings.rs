@@ -51,7 +51,7 @@ impl Settings {
             "serviceSubnet": both(self.service_cidr, self.second_service_cidr)});
         let endpoint = server.trim_start_matches("https://");
         let mut cluster = json!({"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "clusterName": "kubernetes",
-            "kubernetesVersion": "v1.35.0", "controlPlaneEndpoint": endpoint, "networking": networking});
+            "controlPlaneEndpoint": endpoint, "networking": networking});
         for (key, value) in first.as_object().into_iter().flatten() {
             cluster[key] = value.clone();
         }

@@ -23,6 +23,11 @@ use role::{API_SERVER, CONTROLLER_MANAGER, KUBELET, PROXY, SCHEDULER};
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct RoleOptions {
+    /// The Kubernetes version to serve: 1.35, 1.36 or 1.37. It raises that of an existing cluster, for good [default: the
+    /// cluster's, or 1.37 for a new one].
+    #[arg(long, value_parser = |text: &str| kube_apiserver::emulated_version(text).map(|level| level.to_string()), value_name = "VERSION")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    emulated_version: Option<String>,
     /// Labels of this node, set at every start.
     #[arg(long, value_delimiter = ',', value_parser = node::label, value_name = "KEY=VALUE")]
     node_label: Vec<String>,
@@ -62,6 +67,7 @@ impl RoleOptions {
     pub(super) fn or(&self, earlier: Self) -> Self {
         let or = |given: &Vec<String>, earlier| if given.is_empty() { earlier } else { given.clone() };
         Self {
+            emulated_version: self.emulated_version.clone().or(earlier.emulated_version),
             node_label: or(&self.node_label, earlier.node_label),
             node_taint: or(&self.node_taint, earlier.node_taint),
             kube_apiserver_arg: or(&self.kube_apiserver_arg, earlier.kube_apiserver_arg),
@@ -78,10 +84,15 @@ impl RoleOptions {
     /// Refuses the arguments of roles that a worker does not run.
     pub(super) fn check_worker(&self) -> Result<(), Failure> {
         let lists = [&self.kube_apiserver_arg, &self.kube_controller_manager_arg, &self.kube_scheduler_arg];
-        let first = lists.into_iter().flatten().find(|argument| !argument.is_empty());
+        let version = self.version_argument();
+        let first = lists.into_iter().flatten().chain(&version).find(|argument| !argument.is_empty());
         first.map_or(Ok(()), |argument| {
             Err(format!("{argument} is for the control plane, and this machine is a worker").into())
         })
+    }
+
+    fn version_argument(&self) -> Option<String> {
+        self.emulated_version.as_ref().map(|version| format!("--emulated-version={version}"))
     }
 
     pub(super) fn has_taints(&self) -> bool {
@@ -125,7 +136,10 @@ impl Flags {
     /// The operator's arguments, and those that follow from this program's. `pki` is where the server finds that directory.
     fn api_server_arguments(&self, pki: &std::path::Path) -> Vec<String> {
         let metrics = self.features.has(Part::MetricsServer).then(|| "--builtin-metrics".to_owned());
-        let own = encryption::arguments(self, pki).into_iter().chain(metrics);
+        let own = encryption::arguments(self, pki)
+            .into_iter()
+            .chain(metrics)
+            .chain(self.options.version_argument());
         own.chain(self.options.kube_apiserver_arg.iter().filter(|argument| !argument.is_empty()).cloned())
             .collect()
     }
@@ -151,11 +165,15 @@ impl Flags {
 
     /// Tries the options of the control plane, so that a mistake is told here instead of crashing a static pod.
     pub(super) async fn check_options(&self) -> Result<(), Failure> {
-        let (options, store) =
-            (self.api_server_options()?, std::sync::Arc::new(kube_store::MemoryStore::new()));
-        let builder = options.apply(kube_api::ApiServer::builder(store).config(options.config()?)).await?.0;
-        if !self.options.kube_apiserver_arg.is_empty() {
-            builder.build().await?;
+        let options = self.api_server_options()?;
+        let builder = async || {
+            let builder = kube_api::ApiServer::builder(std::sync::Arc::new(kube_store::MemoryStore::new()));
+            options.apply(builder.config(options.config()?)).await.map(|(builder, ..)| builder)
+        };
+        let latest = builder().await?;
+        if !self.options.kube_apiserver_arg.is_empty() && latest.build().await.is_err() {
+            // The cluster's level is in a store that does not run yet, and may be the one that the options are for.
+            builder().await?.initial_level(kube_api::Level::default()).build().await?;
         }
         self.controller_options()?.settings.config()?.validate()?;
         self.options.scheduler()?.settings(Default::default()).map(drop)

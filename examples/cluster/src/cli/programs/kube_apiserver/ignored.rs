@@ -20,7 +20,6 @@ pub(crate) const FLAGS: &[Ignored] = &[
     ("disable-http2-serving", "HTTP/1.1 and HTTP/2 are always both served"),
     ("disabled-metrics", METRICS),
     ("egress-selector-config-file", "egress connections are always direct"),
-    ("emulated-version", VERSION),
     ("emulation-forward-compatible", VERSION),
     ("enable-garbage-collector", "garbage collection finalizers are always enabled"),
     ("enable-logs-handler", "host log files are not served"),
@@ -63,4 +62,4 @@ const LEADERS: &str = "coordinated leader election is not supported";
 const METRICS: &str = "the set of metrics is fixed";
 const PEERS: &str = "requests are not proxied to peer API servers";
 const PROFILING: &str = "profiling endpoints are not served";
-const VERSION: &str = "version emulation is not supported";
+const VERSION: &str = "only the APIs of the emulated version are served";

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cli::{Failure, deciders, rights, roles};
 use crate::kubelets::measurements;
+pub(crate) use features::emulated_version;
 pub(crate) use ignored::FLAGS as IGNORED;
 pub(crate) use options::Options;
 

@@ -92,7 +92,7 @@ impl Options {
         &self,
         builder: Builder,
     ) -> Result<(Builder, Vec<AuthorizationStep>, Option<Arc<dyn AuditSink>>), Failure> {
-        let mut builder = self.encryption.apply(builder.kinds(self.features.kinds()?)).await?;
+        let mut builder = self.encryption.apply(self.features.apply(builder)).await?;
         if self.enable_priority_and_fairness {
             builder = builder.priority_and_fairness();
         }

@@ -1,6 +1,6 @@
 //! Defaults as data: patterns of paths and the values that belong there.
 //!
-//! The table is `defaults.txt` of the version of Kubernetes: paragraphs that begin with their kinds, each as `GROUP/KIND`, or with `PodSpec`
+//! The table is `defaults.txt` of the level and of those below: paragraphs that begin with their kinds, each as `GROUP/KIND`, or with `PodSpec`
 //! for what is relative to a pod's or template's `spec`. Then comes one rule per line, `path = JSON`. A path is relative to the object and made of:
 //! - `name`: go into the field; without it the rule does not apply,
 //! - `name!`: go into the field, making it an object when it is not there,
@@ -14,8 +14,8 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
+use kube_api_schema::Level;
 use kube_api_schema::budget::{Cost, spend};
-use kube_api_schema::level::DEFAULTS;
 use kube_api_schema::pointer::key;
 use serde_json::{Map, Value};
 
@@ -51,8 +51,8 @@ impl Defaults {
     pub(super) const NONE: Self = Self(Vec::new());
 
     /// Those that the table has under a name.
-    pub(super) fn of(name: &str) -> Self {
-        let paragraphs = DEFAULTS.split("\n\n").filter_map(|paragraph| paragraph.split_once('\n'));
+    pub(super) fn of(level: Level, name: &str) -> Self {
+        let paragraphs = level.defaults().filter_map(|paragraph| paragraph.split_once('\n'));
         let own = paragraphs.filter(|(names, _)| names.split(' ').any(|named| named == name));
         Self::parse(own.flat_map(|(_, rules)| rules.lines()))
     }

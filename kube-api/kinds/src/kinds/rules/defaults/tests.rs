@@ -29,9 +29,10 @@ fn a_rule_sees_what_those_before_it_have_done() {
 
 #[test]
 fn every_line_of_the_table_is_a_rule_or_names_kinds() {
-    let exists =
-        |name: &str| Kinds::builtin().iter().any(|kind| format!("{}/{}", kind.group, kind.kind) == name);
-    for line in DEFAULTS.lines() {
+    let exists = |name: &str| {
+        Kinds::at(Level::LATEST).iter().any(|kind| format!("{}/{}", kind.group, kind.kind) == name)
+    };
+    for line in Level::LATEST.defaults().flat_map(str::lines) {
         let is_right = match line.starts_with(' ') {
             true => expand(line).iter().all(|line| rule(line).is_some()),
             false => line.split_whitespace().all(|name| name == "PodSpec" || exists(name)),

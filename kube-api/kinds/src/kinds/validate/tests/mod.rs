@@ -4,6 +4,7 @@ use crate::kinds::Kinds;
 
 mod extensions;
 mod kinds;
+mod levels;
 mod pods;
 mod systems;
 mod writes;

@@ -1,0 +1,57 @@
+//! Upstream's round-trip test data, which is not in this repository: `KUBERNETES_API_TESTDATA` names a folder that has
+//! `testdata/HEAD` of the module `k8s.io/api` at each level, as `v1.35`, `v1.36` and `v1.37`.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use crate::Level;
+use crate::decode::{MediaType, decode};
+use crate::schema::{FieldValidation, SchemaRef, builtin_at};
+
+/// That of `rbac.authorization.k8s.io.v1.Role.json`; `None` for versions that the level no longer has.
+fn definition(level: Level, file: &Path) -> Option<SchemaRef> {
+    let words = Vec::from_iter(file.file_stem()?.to_str()?.split('.'));
+    let [package, .., version, kind] = words[..] else { return None };
+    let package = if package == "internal" { "apiserverinternal" } else { package };
+    builtin_at(level, &format!("io.k8s.api.{package}.{version}.{kind}"))
+}
+
+/// Each format is read to the object in the JSON file, which is written as the bytes in the protobuf file.
+fn check(definition: &SchemaRef, file: &Path) -> Result<(), String> {
+    let bytes = |extension| std::fs::read(file.with_extension(extension)).unwrap();
+    let expected: Value = serde_json::from_slice(&bytes("json")).unwrap();
+    let written = serde_saphyr::to_string(&expected).unwrap().into_bytes();
+    let (json, yaml, protobuf) = (MediaType::Json, MediaType::Yaml, MediaType::Protobuf);
+    for (media, body) in
+        [(json, bytes("json")), (yaml, bytes("yaml")), (yaml, written), (protobuf, bytes("pb"))]
+    {
+        let mut read = decode(&body, media).map_err(|error| error.to_string())?.value;
+        definition.check(&mut read, &[], FieldValidation::Strict).map_err(|error| error.to_string())?;
+        let (read, expected) = (format!("{read:#}"), format!("{expected:#}"));
+        if let Some(lines) = read.lines().zip(expected.lines()).find(|(one, other)| one != other) {
+            return Err(format!("{media:?}: {lines:?}"));
+        }
+    }
+    if super::encode(&expected) == Some(bytes("pb")) { Ok(()) } else { Err("other bytes are written".into()) }
+}
+
+#[test]
+#[ignore = "needs KUBERNETES_API_TESTDATA"]
+#[expect(clippy::print_stdout, reason = "the counts are what the manual gives")]
+fn upstreams_objects_are_read_and_written_equal() {
+    let root = PathBuf::from(std::env::var_os("KUBERNETES_API_TESTDATA").unwrap());
+    let mut failures = Vec::new();
+    for &level in Level::ALL {
+        let files =
+            std::fs::read_dir(root.join(format!("v{level}"))).unwrap().map(|entry| entry.unwrap().path());
+        let files = Vec::from_iter(files.filter(|file| file.extension().is_some_and(|it| it == "json")));
+        let known = Vec::from_iter(files.iter().filter_map(|file| Some((definition(level, file)?, file))));
+        println!("{level}: {} of {} objects have a schema", known.len(), files.len());
+        assert!(!known.is_empty());
+        for (definition, file) in known {
+            failures.extend(check(&definition, file).err().map(|why| format!("{}: {why}", file.display())));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
