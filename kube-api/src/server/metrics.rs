@@ -104,7 +104,7 @@ impl Metrics {
         metrics.registry.register_collector(Box::new(storage::Storage(Arc::clone(objects))));
         metrics.registry.register_collector(Box::new(calls.clone()));
         metrics.stored = Some((Arc::clone(objects), calls));
-        metrics.registry.register_collector(Box::new(process::Process));
+        metrics.registry.register_collector(Box::new(process::Process(objects.level())));
         metrics.registry.register_collector(Box::new(objects.admission.reviews.counts.clone()));
         metrics.registry.register_collector(Box::new(outbound::Calls));
         metrics
