@@ -79,6 +79,9 @@ pub struct Config {
     pub pod_pids_limit: Option<u32>,
     /// Whether the OOM killer ends only the process that it picks and not its whole container, as it always does with cgroup v1; default false.
     pub single_process_oom_kill: bool,
+    /// With cgroup v2, how far between its memory request and its limit a container is throttled (`memory.high`), above 0 and at most 1; default
+    /// none, which throttles no container.
+    pub memory_throttling_factor: Option<f64>,
     /// The OOM score adjustment that the kubelet gives its own process where pods run on this machine, -1000 to 1000; default -999.
     pub oom_score_adj: Option<i32>,
     /// Sysctls that pods may set besides the safe ones, each a name or the beginning of one and `*`, e.g. `net.core.*`; default none. A pod can
@@ -187,6 +190,7 @@ impl Default for Config {
             cgroup_root: "/".to_owned(),
             pod_pids_limit: None,
             single_process_oom_kill: false,
+            memory_throttling_factor: None,
             oom_score_adj: Some(-999),
             allowed_unsafe_sysctls: Vec::new(),
             seccomp_default: false,
@@ -245,6 +249,9 @@ impl Config {
         }
         if !self.cgroup_root.starts_with('/') || self.cgroup_root.split('/').any(|part| part == "..") {
             return invalid("cgroup_root: must be absolute");
+        }
+        if self.memory_throttling_factor.is_some_and(|factor| !(factor > 0.0 && factor <= 1.0)) {
+            return invalid("memory_throttling_factor: must be above 0 and at most 1");
         }
         if self.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
             return invalid("oom_score_adj: must be between -1000 and 1000");

@@ -1,5 +1,7 @@
 //! The environment of containers.
 
+pub(crate) mod file;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVar, EnvVarSource, Pod, Secret, Service};
@@ -21,6 +23,8 @@ pub(crate) struct EnvContext {
     pub(crate) secrets: BTreeMap<String, Option<Secret>>,
     pub(crate) services: Vec<std::sync::Arc<Service>>,
     pub(crate) fields: FieldContext,
+    /// None on a node that writes no files.
+    pub(crate) files: Option<file::Files>,
 }
 
 /// Which objects the environment of a container comes from.
@@ -124,6 +128,9 @@ fn from_source(
     }
     if let Some(selector) = &source.resource_field_ref {
         return resource(pod, selector, Some(&container.name), &context.fields).map(Some);
+    }
+    if let Some(selector) = &source.file_key_ref {
+        return context.files.as_ref().map_or(Ok(None), |files| file::value(files, selector));
     }
     if let Some(r) = &source.config_map_key_ref {
         let map = context.config_maps.get(&r.name).cloned().flatten();

@@ -60,7 +60,8 @@
 //! # Static pods
 //! Manifests in [`Config::static_pod_path`] and pods of [`Agent::with_static_pods`] run with or without an API server, which shows each
 //! as a mirror pod. A changed file replaces its pods, and a removed one ends them; one that is invalid leaves them as they were,
-//! and the node's events say why. Deleting a mirror pod stops nothing.
+//! and the node's events say why. Deleting a mirror pod stops nothing. A new kubelet leaves a mirror pod's readiness as it is until a probe
+//! says otherwise.
 //!
 //! # Releasing a pod's resources
 //! Ports, devices, CPU and memory are free for the next pod when the containers have ended, also of a pod that was deleted by force, which the API
@@ -77,15 +78,13 @@
 //! pods, those that it has end by their priority, and the machine waits until the API server knows. Static pods run again when it is back.
 //!
 //! # Limits
-//! - Volumes are files from the API, `emptyDir`, `hostPath` and PVCs. Any other, as `csi`, `image` or `nfs`
-//!   in a pod, keeps it from starting.
+//! - Volumes are files from the API, `emptyDir`, `hostPath`, `image`, `nfs`, `csi` and PVCs. Any other, as `iscsi` in a pod, keeps it from starting.
+//! - A `podCertificate` has a key of type `ECDSAP256`, `ECDSAP384` or `ED25519`; a pod that asks for another type does not start.
 //! - A driver's volume is touched once the node's status says that it is in use and attached, if the cluster has a
 //!   CSIDriver of that name that wants volumes attached. Without one nobody waits.
-//! - Running containers get other CPU and memory where the runtime can do that ([`seam::Runtime::update_container`]);
-//!   the resources of the pod as a whole stay.
-//! - Devices come from device plugins (`v1beta1`) and, for `resourceClaims`, from DRA drivers (`v1`, `v1beta1`). Static
-//!   pods get none. What upstream has switched off by default is not there: extended resources from DRA drivers, and
-//!   the health of devices in a pod's status.
+//! - Running containers and pods get other CPU and memory where the runtime can do that ([`seam::Runtime::update_container`]).
+//! - Devices come from device plugins (`v1beta1`) and, for `resourceClaims` and extended resources, from DRA drivers (`v1`, `v1beta1`). Static
+//!   pods get none. A pod's status has the health of devices from device plugins only.
 //! - The [embedded runtime](runtime::embedded) gives containers what the files of the Container Device Interface say:
 //!   variables, device nodes, mounts, groups, and hooks of `createContainer` and `startContainer`. A container whose
 //!   device asks for anything else is not started.

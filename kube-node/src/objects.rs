@@ -1,4 +1,4 @@
-//! ConfigMaps, Secrets and Services that pods refer to.
+//! ConfigMaps, Secrets, ClusterTrustBundles and Services that pods refer to.
 
 use std::{
     collections::HashMap,
@@ -9,19 +9,45 @@ use k8s_openapi::{
     NamespaceResourceScope,
     api::core::v1::{ConfigMap, Secret, Service},
 };
-use kube::{Api, Client, Resource};
+use kube::{
+    Api, Client, Resource,
+    api::{ListParams, ObjectMeta, Request},
+};
 use kube_ctrl_informer::{Informer, Key, Source, decode, decode_metadata, seed_for};
 use parking_lot::Mutex;
+use serde::Deserialize;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use crate::Result;
+use crate::{Error, Result};
 
-/// A ConfigMap or Secret by name.
+/// Where ClusterTrustBundles are, the preferred version first.
+const TRUST_BUNDLES: [&str; 2] = [
+    "/apis/certificates.k8s.io/v1/clustertrustbundles",
+    "/apis/certificates.k8s.io/v1beta1/clustertrustbundles",
+];
+
+/// A ClusterTrustBundle, which not every version of `k8s-openapi` has.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct TrustBundle {
+    pub(crate) metadata: ObjectMeta,
+    pub(crate) spec: TrustBundleSpec,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct TrustBundleSpec {
+    pub(crate) signer_name: String,
+    pub(crate) trust_bundle: String,
+}
+
+/// A ConfigMap or Secret by name, or all ClusterTrustBundles.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Reference {
     ConfigMap(String),
     Secret(String),
+    TrustBundles,
 }
 
 /// Counts the changes of one object, as long as somebody is interested.
@@ -59,6 +85,22 @@ impl Objects {
         Ok(Api::namespaced(self.client.clone(), namespace).get_opt(name).await?)
     }
 
+    pub(crate) async fn trust_bundles(&self) -> Result<Vec<TrustBundle>> {
+        #[derive(Deserialize)]
+        struct List {
+            items: Vec<TrustBundle>,
+        }
+        for path in TRUST_BUNDLES {
+            let request =
+                Request::new(path).list(&ListParams::default()).map_err(kube::Error::BuildRequest)?;
+            match self.client.request::<List>(request).await {
+                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                answer => return Ok(answer?.items),
+            }
+        }
+        Err(Error::Failed("the API server does not serve ClusterTrustBundles".to_owned()))
+    }
+
     /// The services of a namespace and the API server's own.
     pub(crate) async fn services(&self, namespace: &str) -> Vec<Arc<Service>> {
         self.services.synced().await;
@@ -71,6 +113,7 @@ impl Objects {
 
     /// Changes of an object from now on.
     pub(crate) fn changes(&self, namespace: &str, reference: &Reference) -> Arc<Changes> {
+        let namespace = if *reference == Reference::TrustBundles { "" } else { namespace };
         let key = (namespace.to_owned(), reference.clone());
         let mut watched = self.watched.lock();
         if let Some(known) = watched.get(&key).and_then(Weak::upgrade) {
@@ -80,22 +123,33 @@ impl Objects {
         let changes = Arc::new(match reference {
             Reference::ConfigMap(name) => self.watch_one::<ConfigMap>(namespace, name),
             Reference::Secret(name) => self.watch_one::<Secret>(namespace, name),
+            Reference::TrustBundles => Changes::of(
+                TRUST_BUNDLES.map(|path| Source::new(self.client.clone(), path, self.seed)).into(),
+            ),
         });
         watched.insert(key, Arc::downgrade(&changes));
         changes
     }
 
-    /// Nothing of the object is read but its version, so that nothing in it can be wrong.
     fn watch_one<K>(&self, namespace: &str, name: &str) -> Changes
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
     {
         let source = Source::new(self.client.clone(), K::url_path(&(), Some(namespace)), self.seed);
-        let source = source.fields(format!("metadata.name={name}")).metadata_only();
+        Changes::of(vec![source.fields(format!("metadata.name={name}"))])
+    }
+}
+
+impl Changes {
+    /// Nothing of an object is read but its version, so that nothing in it can be wrong.
+    fn of(sources: Vec<Source>) -> Self {
         let (sender, version) = watch::channel(0);
-        let object = Informer::default();
-        object.on_change(move |_| sender.send_modify(|version| *version += 1));
-        let task = async move { object.follow(source, decode_metadata).await };
-        Changes { version, _watch: AbortOnDropHandle::new(tokio::spawn(task)) }
+        let follow = move |source: Source| {
+            let (objects, sender) = (Informer::default(), sender.clone());
+            objects.on_change(move |_| sender.send_modify(|version| *version += 1));
+            async move { objects.follow(source.metadata_only(), decode_metadata).await }
+        };
+        let task = futures::future::join_all(sources.into_iter().map(follow));
+        Self { version, _watch: AbortOnDropHandle::new(tokio::spawn(async { drop(task.await) })) }
     }
 }

@@ -111,9 +111,9 @@ impl Dispatcher {
     fn start_statics(&mut self) {
         let busy: BTreeSet<_> = self.workers.values().filter_map(|h| h.static_name.clone()).collect();
         let waiting = self.statics.iter().filter(|(name, _)| !busy.contains(*name));
-        for (name, pod) in waiting.map(|(n, p)| (n.clone(), Arc::clone(p))).collect::<Vec<_>>() {
+        for pod in waiting.map(|(_, pod)| Arc::clone(pod)).collect::<Vec<_>>() {
             let uid = uid_of(&pod);
-            let pod = Arc::new(with_status_of(&pod, self.mirrors.get(&name).as_deref()));
+            let pod = Arc::new(with_status_of(&pod, self.mirrors.of(&pod).as_deref()));
             self.table.insert(&uid, Arc::clone(&pod));
             self.spawn(&uid, &pod, Latest::Pod(self.granted(&pod)));
         }
@@ -121,9 +121,8 @@ impl Dispatcher {
 
     /// The mirror of a static pod has changed, or has gone.
     fn mirrored(&self, mirror: &Pod) {
-        let name = name_of(mirror);
-        let Some(pod) = self.statics.get(&name) else { return };
-        let pod = Arc::new(with_status_of(pod, self.mirrors.get(&name).as_deref()));
+        let Some(pod) = self.statics.get(&name_of(mirror)) else { return };
+        let pod = Arc::new(with_status_of(pod, self.mirrors.of(pod).as_deref()));
         if let Some(handle) = self.workers.get(&uid_of(&pod)) {
             handle.tell(Latest::Pod(Kept::new(pod)));
         }
@@ -232,10 +231,20 @@ impl Dispatcher {
     /// Something happened in the runtime.
     pub(super) fn runtime_event(&self, event: &RuntimeEvent) {
         if event.kind == RuntimeEventKind::Lagged {
-            self.workers.values().for_each(|h| h.poke.notify_one());
+            self.poke_all();
         } else if let Some(handle) = self.workers.get(&event.pod_uid) {
             handle.poke.notify_one();
         }
+    }
+
+    /// Has every worker look at its pod.
+    pub(super) fn poke_all(&self) {
+        self.workers.values().for_each(|h| h.poke.notify_one());
+    }
+
+    /// Follows the devices of device plugins, whose health is in the status of pods.
+    pub(super) fn devices(&self) -> watch::Receiver<()> {
+        self.context.devices.changes()
     }
 
     /// Resolves when a worker has ended; never when there is none.

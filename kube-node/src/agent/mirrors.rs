@@ -18,7 +18,7 @@ use super::manifest::Statics;
 use crate::{
     Error, Result,
     events::{Level, Recorder},
-    pod::mirror::{Step, mirror, step},
+    pod::mirror::{Step, mirror, static_uid, step},
 };
 
 /// How long a failed attempt is left alone.
@@ -71,9 +71,10 @@ impl Mirrors {
         self.changed.notify_one();
     }
 
-    /// The mirror of this name.
-    pub(super) fn get(&self, name: &Name) -> Option<Arc<Pod>> {
-        self.state.lock().mirrors.get(name).cloned()
+    /// The mirror of a static pod. That of its predecessor has the same name and another pod's status.
+    pub(super) fn of(&self, pod: &Pod) -> Option<Arc<Pod>> {
+        let mirror = self.state.lock().mirrors.get(&name_of(pod)).cloned();
+        mirror.filter(|mirror| static_uid(mirror) == pod.metadata.uid.as_deref())
     }
 
     /// All mirrors.

@@ -61,6 +61,7 @@ pub struct Agent {
     clock: Clock,
     pub(super) table: PodTable,
     ready: watch::Sender<bool>,
+    returned: watch::Sender<()>,
     attached: Attached,
     /// Static pods of the program around this kubelet.
     given: Vec<Arc<Pod>>,
@@ -107,6 +108,7 @@ impl Agent {
             clock,
             table: PodTable::default(),
             ready,
+            returned: watch::Sender::default(),
             attached: Attached::default(),
             given: Vec::new(),
             machine: None,
@@ -186,6 +188,7 @@ impl Agent {
             closing: closing.clone(),
             attached: self.attached.clone(),
             ready: self.ready.clone(),
+            returned: self.returned.clone(),
         };
         let pods = async {
             let Some(name) = shutdown.run_until_cancelled(self.runtime_name()).await else { return };
@@ -378,7 +381,9 @@ impl Agent {
     ) {
         let source = Source::all::<Pod>(self.client.clone(), seed_for(&self.config.node_name));
         let source = source.fields(format!("spec.nodeName={}", self.config.node_name));
-        let mut pods = source.events_from_text(crate::pod::read::read);
+        let follow = || source.clone().events_from_text(crate::pod::read::read);
+        let (mut pods, mut returned, mut devices) =
+            (follow(), self.returned.subscribe(), dispatcher.devices());
         let mut happenings = self.runtime.events();
         let mut stages = dispatcher.stages();
         let mut audits = tokio::time::interval(self.config.relist);
@@ -399,6 +404,9 @@ impl Agent {
                     }
                     _ => {}
                 },
+                // Its pods may have been marked as not ready, and a dead watch would not tell for minutes.
+                Ok(()) = returned.changed() => pods = follow(),
+                Ok(()) = devices.changed() => dispatcher.poke_all(),
                 Ok(()) = manifests.changed() => dispatcher.statics(manifests.borrow_and_update().clone()),
                 Some((uid, ending)) = ordered.recv() => dispatcher.end(&uid, ending),
                 Some(event) = happenings.next() => dispatcher.runtime_event(&event),

@@ -9,7 +9,10 @@ use super::{
     book::{Entries, Key},
     checkpoint::{self, Driver, Entry},
 };
-use crate::{Error, Result, pod::spec::pod_ref};
+use crate::{
+    Error, Result,
+    pod::spec::{extended_requests, pod_ref},
+};
 
 /// A device, after the name of its driver.
 pub(crate) type Device<'a> = (&'a str, &'a checkpoint::Device);
@@ -17,8 +20,8 @@ pub(crate) type Device<'a> = (&'a str, &'a checkpoint::Device);
 /// The object behind a claim in a pod's specification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Reference {
-    /// What the pod calls it.
-    pub(super) claim: String,
+    /// What the pod calls it; nothing for the claim of its extended resources.
+    pub(super) claim: Option<String>,
     pub(super) key: Key,
     /// Whether it was made for this pod.
     pub(super) is_own: bool,
@@ -27,7 +30,14 @@ pub(super) struct Reference {
 /// The objects of all claims of a pod. One that turned out not to be needed has none.
 pub(super) fn references(pod: &Pod) -> Result<Vec<Reference>> {
     let claims = pod.spec.iter().flat_map(|spec| spec.resource_claims.iter().flatten());
-    claims.filter_map(|claim| reference(pod, claim).transpose()).collect()
+    let extended = pod.status.iter().flat_map(|status| &status.extended_resource_claim_status).map(|made| {
+        Ok(Reference {
+            claim: None,
+            key: (pod_ref(pod).namespace, made.resource_claim_name.clone()),
+            is_own: true,
+        })
+    });
+    claims.filter_map(|claim| reference(pod, claim).transpose()).chain(extended).collect()
 }
 
 fn reference(pod: &Pod, claim: &PodResourceClaim) -> Result<Option<Reference>> {
@@ -51,7 +61,7 @@ fn reference(pod: &Pod, claim: &PodResourceClaim) -> Result<Option<Reference>> {
         }
     };
     let key = |name: &String| (whose.namespace.clone(), name.clone());
-    Ok(name.map(|name| Reference { claim: claim.name.clone(), key: key(name), is_own }))
+    Ok(name.map(|name| Reference { claim: Some(claim.name.clone()), key: key(name), is_own }))
 }
 
 /// What there is to prepare of a claim, if the pod may use it.
@@ -90,10 +100,14 @@ pub(super) fn of_container<'a>(
     let mut found = Vec::new();
     for reference in references(pod)? {
         let wanted = container.resources.iter().flat_map(|resources| resources.claims.iter().flatten());
-        for wanted in wanted.filter(|wanted| wanted.name == reference.claim) {
+        let named = wanted.filter(|wanted| Some(&wanted.name) == reference.claim.as_ref());
+        let extended = extended_requests(pod, container).filter(|_| reference.claim.is_none());
+        for request in
+            named.map(|one| one.request.as_deref()).chain(extended.map(|one| Some(&*one.request_name)))
+        {
             let missing = || Error::not_found("prepared ResourceClaim", &reference.key.1);
             let entry = entries.get(&reference.key).ok_or_else(missing)?;
-            let request = wanted.request.as_deref().filter(|request| !request.is_empty());
+            let request = request.filter(|request| !request.is_empty());
             let is_for = |device: &checkpoint::Device| {
                 request.is_none_or(|request| {
                     device.request_names.is_empty() || device.request_names.iter().any(|name| name == request)
@@ -147,6 +161,23 @@ mod tests {
         check(1, json!({"spec": {}, "status": status}), "was not created for pod n/p (pod is not owner)");
         check(0, json!({"spec": {}, "status": {"reservedFor": users}}), "ResourceClaim c: not allocated");
         check(0, json!({"spec": {}}), "pod p (u) is not allowed to use ResourceClaim c");
+    }
+
+    #[test]
+    fn a_container_gets_the_devices_of_its_extended_resources() {
+        let mapping = json!({"containerName": "c", "resourceName": "example.com/gpu", "requestName": "x"});
+        let made = json!({"resourceClaimName": "made", "requestMappings": [mapping]});
+        let pod = json!({"metadata": {"namespace": "n"}, "status": {"extendedResourceClaimStatus": made}});
+        let pod = from_value(pod).unwrap();
+        let device =
+            |name: &str| checkpoint::Device { request_names: vec![name.to_owned()], ..Default::default() };
+        let drivers = [("d".to_owned(), Driver { devices: vec![device("x"), device("y")] })].into();
+        let entries = [(("n".to_owned(), "made".to_owned()), Entry { drivers, ..Entry::default() })].into();
+        let count = |name: &str| {
+            let found = of_container(&pod, &from_value(json!({"name": name})).unwrap(), &entries).unwrap();
+            found.iter().flat_map(|(_, devices)| devices).count()
+        };
+        assert_eq!((count("c"), count("other")), (1, 0));
     }
 
     #[test]

@@ -23,7 +23,7 @@ use super::{
     registration,
 };
 use crate::pod::quantity;
-use crate::pod::spec::pod_ref;
+use crate::pod::spec::{extended_requests, pod_ref};
 use crate::seam::ContainerConfig;
 use crate::volumes::blocking;
 use crate::{Error, Result, seam};
@@ -269,7 +269,9 @@ impl Devices {
         });
         let of = |(container, is_done_first): (&Container, bool)| {
             let limits = container.resources.iter().flat_map(|r| r.limits.iter().flatten());
-            let known = limits.filter(|(name, _)| state.resources.contains_key(*name));
+            let is_claimed =
+                |name: &str| extended_requests(pod, container).any(|one| one.resource_name == name);
+            let known = limits.filter(|(name, _)| state.resources.contains_key(*name) && !is_claimed(name));
             let wanted = known.filter_map(|(name, amount)| {
                 let size = usize::try_from(quantity::value(amount)).ok().filter(|size| *size > 0)?;
                 Some((container.name.clone(), is_done_first, name.clone(), size))

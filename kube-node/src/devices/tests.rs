@@ -166,6 +166,12 @@ async fn a_pod_gets_devices_that_nobody_has_and_keeps_them() {
     plugin.lists.send_replace(list(&["a", "b"], &["c"]));
     until(&devices, [3, 2]).await;
     assert!(devices.admit(&pod("two", 1)).await.is_err(), "a broken one is none");
+    plugin.lists.send_replace(list(&["a"], &["b", "c"]));
+    until(&devices, [3, 1]).await;
+    let health =
+        json!([{"resourceID": "a", "health": "Healthy"}, {"resourceID": "b", "health": "Unhealthy"}]);
+    assert_eq!(json!(devices.health("one")), json!([["c", [{"name": RESOURCE, "resources": health}]]]));
+    plugin.lists.send_replace(list(&["a", "b"], &["c"]));
     drop(serving);
     until(&devices, [3, 0]).await;
     let next = Arc::new(Devices::open(folder.path()));

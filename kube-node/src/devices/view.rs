@@ -1,6 +1,8 @@
 //! Devices as others are told of them.
 
-use super::manager::Devices;
+use k8s_openapi::api::core::v1::{ResourceHealth, ResourceStatus};
+
+use super::manager::{Devices, Grant};
 
 /// A device, and the NUMA nodes that it is near to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +26,27 @@ impl Devices {
             nodes: device.nodes.clone(),
         };
         healthy.map(view).collect()
+    }
+
+    /// The health of a pod's devices, by container.
+    pub(crate) fn health(&self, pod_uid: &str) -> Vec<(String, Vec<ResourceStatus>)> {
+        let state = self.state.lock();
+        let status = |grant: &Grant| {
+            let of = |id: &String| {
+                let device = state.resources.get(&grant.resource).and_then(|known| known.devices.get(id));
+                let word = device
+                    .map_or("Unknown", |device| if device.is_healthy { "Healthy" } else { "Unhealthy" });
+                let mut health = ResourceHealth::default();
+                (health.resource_id, health.health) = (id.clone(), Some(word.to_owned()));
+                health
+            };
+            ResourceStatus {
+                name: grant.resource.clone(),
+                resources: Some(grant.ids.iter().map(of).collect()),
+            }
+        };
+        let containers = state.grants.get(pod_uid).into_iter().flatten();
+        containers.map(|(name, grants)| (name.clone(), grants.iter().map(status).collect())).collect()
     }
 
     /// Those that a container has.

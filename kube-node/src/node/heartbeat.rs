@@ -12,7 +12,7 @@ use kube::{
 use kube_ctrl_informer::{Event, Source, decode, seed_for};
 use serde_json::json;
 use tokio::{
-    sync::{Notify, watch},
+    sync::watch,
     time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -51,6 +51,8 @@ pub(crate) struct Heartbeat {
     pub(crate) attached: Attached,
     /// Becomes true once the node is registered and Ready.
     pub(crate) ready: watch::Sender<bool>,
+    /// Is told when the node is heard again after a gap.
+    pub(crate) returned: watch::Sender<()>,
 }
 
 impl Heartbeat {
@@ -60,9 +62,9 @@ impl Heartbeat {
 
     /// Runs until shutdown.
     pub(crate) async fn run(self, shutdown: CancellationToken) {
-        let (returned, live) = (Notify::new(), watch::Sender::default());
-        let status = self.keep_status(&returned, live.subscribe());
-        let all = async { tokio::join!(status, self.keep_lease(&returned), self.follow(&live)) };
+        let live = watch::Sender::default();
+        let status = self.keep_status(self.returned.subscribe(), live.subscribe());
+        let all = async { tokio::join!(status, self.keep_lease(), self.follow(&live)) };
         let _ = shutdown.run_until_cancelled(all).await;
     }
 
@@ -82,7 +84,7 @@ impl Heartbeat {
         }
     }
 
-    async fn keep_status(&self, returned: &Notify, mut live: watch::Receiver<Conditions>) {
+    async fn keep_status(&self, mut returned: watch::Receiver<()>, mut live: watch::Receiver<Conditions>) {
         let name = self.config.node_name.clone();
         self.events.node(&name, Level::Normal, "Starting", "Starting kubelet.".to_owned());
         let mut told: Option<NodeStatus> = None;
@@ -114,7 +116,7 @@ impl Heartbeat {
             tokio::select! {
                 () = sleep(wait) => {}
                 // What was sent last is no longer what the Node says, so it is read again.
-                () = returned.notified() => told = None,
+                Ok(()) = returned.changed() => told = None,
                 () = overwritten(&mut live, told.as_ref().map(object::own_conditions)) => told = None,
                 // A shortage keeps pods away as soon as it is told.
                 Ok(()) = pressures.changed() => {}

@@ -9,10 +9,7 @@ use kube::{
     api::{ObjectMeta, Patch, PatchParams, PostParams},
 };
 use serde_json::json;
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Heartbeat;
 use crate::{Error, Result};
@@ -21,7 +18,7 @@ const NAMESPACE: &str = "kube-node-lease";
 
 impl Heartbeat {
     /// Renews the Lease for ever. After a gap the node may have been marked unreachable, and its watch may be dead: `returned` is told.
-    pub(super) async fn keep_lease(&self, returned: &Notify) {
+    pub(super) async fn keep_lease(&self) {
         let (period, mut owner, mut renewed) = (self.config.lease_renew, None, None::<Instant>);
         loop {
             // TCP would retransmit a lost request only after as long again as the outage has lasted.
@@ -32,7 +29,7 @@ impl Heartbeat {
                 continue;
             }
             if renewed.replace(Instant::now()).is_some_and(|before| before.elapsed() > period * 2) {
-                returned.notify_one();
+                self.returned.send_replace(());
             }
             sleep(period).await;
         }

@@ -23,6 +23,13 @@ use crate::{
 /// How many images are told at most.
 const IMAGES: usize = 50;
 
+/// What the scheduler and the API server may ask of this kubelet, sorted.
+const DECLARED_FEATURES: [&str; 3] = [
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+];
+
 /// Names of architectures as Go and Kubernetes have them.
 fn arch() -> &'static str {
     match std::env::consts::ARCH {
@@ -166,6 +173,7 @@ pub(crate) fn status(
             kubelet_endpoint: (config.kubelet_port != 0)
                 .then(|| DaemonEndpoint { port: i32::from(config.kubelet_port) }),
         }),
+        declared_features: Some(DECLARED_FEATURES.map(str::to_owned).into()),
         images: Some(images(&measured.images)),
         node_info: Some(NodeSystemInfo {
             architecture: arch().to_owned(),

@@ -6,6 +6,7 @@ use super::{
     phase::{Phase, is_final},
     plan::Input,
     resize::is_under_way,
+    restart_all,
     spec::{Kind, PodContainer},
     status::time,
 };
@@ -41,7 +42,7 @@ pub(crate) fn compute(
         containers_ready,
         plain("PodScheduled", true),
     ];
-    let found = found.into_iter().chain(passing(input, phase));
+    let found = found.into_iter().chain(restarting(input)).chain(passing(input, phase));
     let mut conditions: Vec<PodCondition> = found.map(|f| dated(input, f, old)).collect();
     let is_others = |c: &&PodCondition| {
         !RESIZING.contains(&c.type_.as_str()) && !conditions.iter().any(|n| n.type_ == c.type_)
@@ -65,6 +66,12 @@ fn passing(input: &Input<'_>, phase: Phase) -> impl Iterator<Item = Found> {
         on(RESIZING[1], error.as_ref().map(|_| "Error"), error)
     });
     disruption.into_iter().chain(pending).chain(in_progress)
+}
+
+fn restarting(input: &Input<'_>) -> Option<Found> {
+    let (kind, status) = (restart_all::CONDITION, input.is_between_rounds());
+    let reason = status.then_some("RestartAllContainersStarted");
+    input.may_restart_all().then_some(Found { kind, status, reason, message: None })
 }
 
 fn plain(kind: &'static str, status: bool) -> Found {

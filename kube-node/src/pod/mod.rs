@@ -22,6 +22,7 @@ pub(crate) mod quantity;
 pub(crate) mod read;
 pub(crate) mod resize;
 pub(crate) mod resources;
+pub(crate) mod restart_all;
 pub(crate) mod security;
 pub(crate) mod spec;
 pub(crate) mod status;

@@ -14,3 +14,5 @@ pub(crate) const RUNTIME_HANDLER: &str = "io.kubernetes.pod.runtimeHandler";
 pub(crate) const GRACE_PERIOD: &str = "io.kubernetes.pod.terminationGracePeriod";
 /// The annotation of a sandbox that names the root directory of the kubelet that made it.
 pub(crate) const AGENT_ROOT: &str = "cluster.local/kubelet-root-dir";
+/// The annotation of a container that says how often all containers of its pod had been restarted when it was made; absent for never.
+pub(crate) const ROUND: &str = "cluster.local/restart-all-containers-round";

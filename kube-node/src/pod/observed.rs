@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::ResourceRequirements;
+use k8s_openapi::api::core::v1::{ResourceRequirements, ResourceStatus};
 use vecmap::VecMap;
 
 use super::{backoff::Backoff, names, resize::Refusal};
@@ -14,8 +14,8 @@ use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxState, Sa
 pub(crate) struct Observed {
     sandboxes: Vec<SandboxStatus>,
     containers: Vec<ContainerStatus>,
-    /// Of each container, [`names::CONTAINER_HASH`].
-    hashes: Vec<Option<String>>,
+    /// Of each container, [`names::CONTAINER_HASH`] and [`names::ROUND`].
+    notes: Vec<(Option<String>, u32)>,
 }
 
 impl Observed {
@@ -29,16 +29,33 @@ impl Observed {
                 sandbox.annotations.remove_entry(names::RUNTIME_HANDLER).into_iter().collect();
         }
         containers.iter_mut().for_each(|container| container.labels.clear());
-        let hash = |c: &mut ContainerStatus| std::mem::take(&mut c.annotations).remove(names::CONTAINER_HASH);
-        let hashes = containers.iter_mut().map(hash).collect();
+        let note = |c: &mut ContainerStatus| {
+            let mut all = std::mem::take(&mut c.annotations);
+            let round = all.get(names::ROUND).and_then(|round| round.parse().ok());
+            (all.remove(names::CONTAINER_HASH), round.unwrap_or(0))
+        };
+        let notes = containers.iter_mut().map(note).collect();
         sandboxes.shrink_to_fit();
         containers.shrink_to_fit();
-        Self { sandboxes, containers, hashes }
+        Self { sandboxes, containers, notes }
     }
 
     /// What a container was made of, see [`super::spec::PodContainer::hash`].
     pub(crate) fn hash(&self, id: &ContainerId) -> Option<&str> {
-        self.containers.iter().zip(&self.hashes).find(|(container, _)| container.id == *id)?.1.as_deref()
+        self.note(id)?.0.as_deref()
+    }
+
+    /// The round that a container was made in, see [`super::restart_all`].
+    pub(crate) fn round(&self, id: &ContainerId) -> u32 {
+        self.note(id).map_or(0, |(_, round)| *round)
+    }
+
+    fn note(&self, id: &ContainerId) -> Option<&(Option<String>, u32)> {
+        self.containers
+            .iter()
+            .zip(&self.notes)
+            .find(|(container, _)| container.id == *id)
+            .map(|(_, note)| note)
     }
 
     pub(crate) fn sandboxes(&self) -> &[SandboxStatus] {
@@ -143,6 +160,8 @@ pub(crate) struct Health {
     pub(crate) started: bool,
     /// The readiness probe succeeds (or there is none).
     pub(crate) ready: bool,
+    /// The readiness probe has given a verdict.
+    pub(crate) probed: bool,
     /// The liveness or start-up probe failed: why the container must be restarted, with the grace period for that.
     pub(crate) restart: Option<(String, Option<i64>)>,
 }
@@ -194,6 +213,14 @@ pub(crate) struct Memory {
     pub(crate) refusal: Option<Refusal>,
     /// Why the node ends this pod for good.
     pub(crate) ended: Option<Ending>,
+    /// The pod is being stopped, so that no exit restarts all containers.
+    pub(crate) is_over: bool,
+    /// The pod-level resources that the pod's cgroup has.
+    pub(crate) whole: Option<Box<ResourceRequirements>>,
+    /// The health of each container's devices.
+    pub(crate) devices: Vec<(String, Vec<ResourceStatus>)>,
+    /// The API server drops the status fields of Kubernetes 1.36, which would be sent for ever.
+    pub(crate) is_dropped: bool,
     /// Addresses of the last ready sandbox, kept while the pod stops.
     pub(crate) addresses: Vec<std::net::IpAddr>,
 }

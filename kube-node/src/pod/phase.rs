@@ -126,17 +126,19 @@ pub(crate) fn stopped_phase(input: &Input<'_>) -> Phase {
 
 /// `Pending` while init containers are under way, `Failed` when one failed for good, `None` when they are done.
 fn init_phase(input: &Input<'_>) -> Option<Phase> {
-    let apps = input.containers.iter().filter(|c| c.kind == Kind::App);
-    if apps.into_iter().any(|c| input.observed.latest(c.name()).is_some()) {
+    let mut apps = input.containers.iter().filter(|c| c.kind == Kind::App);
+    if apps.clone().any(|c| input.current(c.name()).is_some()) {
         return None;
     }
+    // A pod that restarts all its containers does not go back.
+    let has_run = apps.any(|c| input.observed.latest(c.name()).is_some());
     for container in input.containers.iter().filter(|c| c.kind == Kind::Init) {
-        match input.observed.latest(container.name()) {
+        match input.current(container.name()) {
             Some(c) if c.state == ContainerState::Exited && c.exit_code == 0 => {}
             Some(c) if c.state == ContainerState::Exited && !container.restarts_after(c.exit_code) => {
                 return Some(Phase::Failed);
             }
-            _ => return Some(Phase::Pending),
+            _ => return Some(if has_run { Phase::Running } else { Phase::Pending }),
         }
     }
     None

@@ -9,7 +9,7 @@ use super::{
     backoff::Backoff,
     observed::{Busy, Memory, Observed, Volumes, is_alive},
     phase::{is_final, phase},
-    resize,
+    resize, restart_all,
     security::has_own_users,
     spec::{Kind, PodContainer, RestartPolicy, pod_policy},
     stop::{Order, forget, stop, stop_one},
@@ -166,6 +166,9 @@ fn push_unless_busy(input: &Input<'_>, plan: &mut Plan, key: Busy, action: Actio
 fn run(input: &Input<'_>, plan: &mut Plan) {
     remove_old(input, plan);
     mount(input, plan);
+    if !restart_all::clear(input, plan) {
+        return;
+    }
     // The IDs of a user namespace come with the pod's directory.
     if has_own_users(input.pod) && input.memory.volumes != Volumes::Mounted {
         return;
@@ -267,7 +270,7 @@ fn restart_unhealthy(input: &Input<'_>, plan: &mut Plan) {
 /// Gives running containers the resources that they may use now.
 fn resize(input: &Input<'_>, plan: &mut Plan) {
     let changes = resize::changes(input);
-    if !changes.is_empty() {
+    if !changes.is_empty() || resize::whole_differs(input) {
         push_unless_busy(input, plan, Busy::Resize, Action::Resize(changes));
     }
 }
@@ -294,12 +297,12 @@ fn changed(input: &Input<'_>, container: &PodContainer, status: &ContainerStatus
 fn start_init(input: &Input<'_>, plan: &mut Plan, sandbox: &SandboxId) -> bool {
     let in_sandbox = |c: &&ContainerStatus| c.sandbox == *sandbox;
     let apps = input.containers.iter().filter(|c| c.kind == Kind::App);
-    let initialised = apps.clone().any(|c| input.observed.latest(c.name()).filter(in_sandbox).is_some());
+    let initialised = apps.clone().any(|c| input.current(c.name()).filter(in_sandbox).is_some());
     for container in input.containers.iter().filter(|c| matches!(c.kind, Kind::Init | Kind::Sidecar)) {
         if container.kind == Kind::Init && initialised {
             continue;
         }
-        let latest = input.observed.latest(container.name()).filter(in_sandbox);
+        let latest = input.current(container.name()).filter(in_sandbox);
         let done = match (container.kind, latest) {
             (Kind::Init, Some(c)) => c.state == ContainerState::Exited && c.exit_code == 0,
             (_, Some(c)) => c.state == ContainerState::Running && input.memory.is_started(&c.id),
@@ -371,7 +374,9 @@ fn start(input: &Input<'_>, plan: &mut Plan, container: &PodContainer, sandbox: 
 
 /// Whether another instance follows an ended one.
 pub(super) fn restarts(input: &Input<'_>, container: &PodContainer, ended: &ContainerStatus) -> bool {
-    input.memory.replaced.contains(&ended.id) || container.restarts_after(ended.exit_code)
+    input.memory.replaced.contains(&ended.id)
+        || container.restarts_after(ended.exit_code)
+        || (container.kind != Kind::Ephemeral && input.is_superseded(ended))
 }
 
 /// Until when an ended container waits because it keeps ending.

@@ -16,13 +16,20 @@ use super::{
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, Resources};
 
-/// What the containers of a pod may use, with their names. A map would have room for eleven.
+/// The pod-level resources, which few pods have.
+pub(crate) type Whole = Option<Box<ResourceRequirements>>;
+
+/// What a pod may use.
 #[derive(Debug, Default)]
-pub(crate) struct Allocation(Box<[(String, ResourceRequirements)]>);
+pub(crate) struct Allocation {
+    /// By name. A map would have room for eleven.
+    containers: Box<[(String, ResourceRequirements)]>,
+    whole: Whole,
+}
 
 impl Allocation {
     fn get(&self, name: &str) -> Option<&ResourceRequirements> {
-        self.0.iter().find(|(known, _)| known == name).map(|(_, resources)| resources)
+        self.containers.iter().find(|(known, _)| known == name).map(|(_, resources)| resources)
     }
 }
 
@@ -53,15 +60,33 @@ impl Share {
         };
         Self { cpu: amount("cpu", quantity::millis), memory: amount("memory", quantity::value) }
     }
+
+    /// What a container's cgroup gets in a pod with this share: the pod's limits, where it has none of its own.
+    fn within(self, pod: Self) -> Self {
+        let limited =
+            |[request, own]: [i64; 2], [_, whole]: [i64; 2]| [request, if own > 0 { own } else { whole }];
+        Self { cpu: limited(self.cpu, pod.cpu), memory: limited(self.memory, pod.memory) }
+    }
 }
 
 /// The containers of a pod whose resources may change.
 fn resizable(pod: &Pod) -> impl Iterator<Item = &Container> {
-    let spec = pod.spec.iter();
-    spec.flat_map(|spec| {
-        let sidecars = spec.init_containers.iter().flatten();
-        spec.containers.iter().chain(sidecars.filter(|c| c.restart_policy.as_deref() == Some("Always")))
-    })
+    pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()))
+}
+
+fn own(pod: &Pod) -> Option<&ResourceRequirements> {
+    pod.spec.as_ref()?.resources.as_ref()
+}
+
+/// The pod-level resources in a pod's spec.
+pub(crate) fn whole(pod: &Pod) -> Whole {
+    own(pod).cloned().map(Box::new)
+}
+
+/// Those that a pod has which comes to this kubelet: what was told of it, if it has run here before.
+pub(crate) fn adopted_whole(pod: &Pod) -> Whole {
+    let told = pod.status.as_ref().and_then(|status| status.resources.as_ref());
+    own(pod).map(|own| Box::new(told.unwrap_or(own).clone()))
 }
 
 fn told(pod: &Pod, is: impl Fn(&Told) -> bool) -> Option<&Told> {
@@ -82,13 +107,18 @@ pub(crate) fn allocated(pod: &Pod) -> Allocation {
             None => container.resources.clone().unwrap_or_default(),
         }
     };
-    Allocation(resizable(pod).map(|container| (container.name.clone(), of(container))).collect())
+    let mut whole = adopted_whole(pod);
+    let status = pod.status.as_ref().filter(|status| status.resources.is_some());
+    if let Some((whole, requests)) = whole.as_mut().zip(status.and_then(|s| s.allocated_resources.clone())) {
+        whole.requests = Some(requests);
+    }
+    Allocation { containers: resizable(pod).map(|c| (c.name.clone(), of(c))).collect(), whole }
 }
 
 /// Whether a pod wants other resources than it may use.
 pub(crate) fn differs(pod: &Pod, allocation: &Allocation) -> bool {
     let wants = |c: &Container| Share::of(c.resources.as_ref()) != Share::of(allocation.get(&c.name));
-    resizable(pod).any(wants)
+    resizable(pod).any(wants) || Share::of(own(pod)) != Share::of(allocation.whole.as_deref())
 }
 
 /// Whether, by its status, a pod has the resources that it wants.
@@ -101,14 +131,16 @@ pub(crate) fn is_settled(pod: &Pod) -> bool {
 /// The pod with what its running containers have, where that is not yet what they may use.
 pub(crate) fn as_running(input: &Input<'_>) -> Option<Pod> {
     let given = |(_, change): (_, Change)| Some((change.name, input.memory.given.get(&change.id)?.clone()));
-    let allocation = Allocation(differing(input).filter_map(given).collect());
-    (!allocation.0.is_empty()).then(|| with_allocation(input.pod, &allocation))
+    let containers: Box<[_]> = differing(input).filter_map(given).collect();
+    let differs = !containers.is_empty() || whole_differs(input);
+    differs.then(|| with_allocation(input.pod, &Allocation { containers, whole: input.memory.whole.clone() }))
 }
 
 /// The pod with what it may use instead of what it wants.
 pub(crate) fn with_allocation(pod: &Pod, allocation: &Allocation) -> Pod {
     let mut pod = pod.clone();
     if let Some(spec) = &mut pod.spec {
+        spec.resources = allocation.whole.as_deref().cloned();
         let all = spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten());
         for container in all {
             if let Some(resources) = allocation.get(&container.name) {
@@ -136,17 +168,26 @@ impl Change {
     }
 }
 
-/// The running containers that have other resources than they may use; those that lose memory come first.
-fn differing<'a>(input: &'a Input<'_>) -> impl Iterator<Item = (&'a PodContainer, Change)> {
-    let containers = input.containers.iter().filter(|c| matches!(c.kind, Kind::App | Kind::Sidecar));
+/// The running containers, with what they have and what they may use.
+fn running<'a>(input: &'a Input<'_>) -> impl Iterator<Item = (&'a PodContainer, Change)> {
+    let containers = input.containers.iter().filter(|c| c.kind != Kind::Ephemeral);
     containers.filter_map(|container| {
         let status = input.observed.latest(container.name())?;
         let is_up = status.state == ContainerState::Running && !input.starts(status);
         let from = Share::of(Some(input.memory.given.get(&status.id).filter(|_| is_up)?));
         let to = Share::of(container.spec.resources.as_ref());
-        let change = Change { id: status.id.clone(), name: status.name.clone(), from, to };
-        (from != to).then_some((container, change))
+        Some((container, Change { id: status.id.clone(), name: status.name.clone(), from, to }))
     })
+}
+
+/// The running containers that have other resources than they may use.
+fn differing<'a>(input: &'a Input<'_>) -> impl Iterator<Item = (&'a PodContainer, Change)> {
+    running(input).filter(|(_, change)| change.from != change.to)
+}
+
+/// Whether the pod's cgroup has other pod-level resources than it may use.
+pub(super) fn whole_differs(input: &Input<'_>) -> bool {
+    Share::of(input.memory.whole.as_deref()) != Share::of(own(input.pod))
 }
 
 /// Whether a container has to start anew for such a change.
@@ -167,18 +208,34 @@ pub(super) fn restarts(input: &Input<'_>, container: &PodContainer, status: &Con
     })
 }
 
-/// What has to change in containers that go on.
+/// What has to change in containers that go on, also for the pod's limits; those that lose memory come first.
 pub(super) fn changes(input: &Input<'_>) -> Vec<Change> {
-    let in_place = differing(input).filter(|(container, change)| !needs_restart(container, change));
+    let [had, has] = [input.memory.whole.as_deref(), own(input.pod)].map(Share::of);
+    let in_place = running(input).filter(|(container, change)| !needs_restart(container, change));
+    let limited =
+        |change: Change| Change { from: change.from.within(had), to: change.to.within(has), ..change };
+    let differs =
+        |change: &Change| change.from != change.to || change.from.within(had) != change.to.within(has);
     let is_left_alone = |change: &Change| !input.memory.stopping.contains_key(&change.id);
-    let mut changes: Vec<Change> = in_place.map(|(_, change)| change).filter(is_left_alone).collect();
+    let mut changes: Vec<Change> =
+        in_place.map(|(_, change)| change).filter(differs).map(limited).filter(is_left_alone).collect();
     changes.sort_by_key(|change| change.to.memory[1].saturating_sub(change.from.memory[1]));
     changes
 }
 
 /// Whether a container has not got yet what it may use.
 pub(crate) fn is_under_way(input: &Input<'_>) -> bool {
-    differing(input).next().is_some()
+    differing(input).next().is_some() || whole_differs(input)
+}
+
+/// The pod-level resources to tell: those that the pod has, and the requests that it was granted.
+pub(super) fn shown_whole(
+    input: &Input<'_>,
+) -> Option<(ResourceRequirements, Option<BTreeMap<String, Quantity>>)> {
+    let allowed = own(input.pod)
+        .filter(|_| !input.memory.is_dropped && Share::of(own(input.pod)) != Share::default())?;
+    let given = input.memory.whole.as_deref().filter(|_| whole_differs(input));
+    Some((given.unwrap_or(allowed).clone(), allowed.requests.clone()))
 }
 
 /// The resources to tell of a container: those that it has while it runs.

@@ -47,9 +47,11 @@ pub(crate) fn qos_class(pod: &Pod) -> Qos {
     let Some(spec) = &pod.spec else { return Qos::BestEffort };
     let (mut any, mut guaranteed) = (false, true);
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-    let of_containers =
-        containers.map(|container| container.resources.as_ref()).filter(|_| spec.resources.is_none());
-    for resources in spec.resources.iter().map(Some).chain(of_containers) {
+    let names_any =
+        |whole: &&ResourceRequirements| whole.requests.iter().chain(&whole.limits).flatten().count() > 0;
+    let whole = spec.resources.as_ref().filter(names_any);
+    let of_containers = containers.map(|container| container.resources.as_ref()).filter(|_| whole.is_none());
+    for resources in whole.into_iter().map(Some).chain(of_containers) {
         for name in ["cpu", "memory"] {
             let limit = amount(resources.and_then(limits), name).map_or(0, quantity::millis);
             let request = amount(resources.and_then(requests), name).map_or(limit, quantity::millis);
@@ -119,6 +121,16 @@ pub(crate) fn container_resources(pod: &Pod, container: &Container, memory_capac
         hugepage_limits: huge.collect(),
         ..Resources::default()
     }
+}
+
+/// The bytes above which a container is throttled: `factor` of the way from its memory request to its limit, which is at most `allocatable`.
+pub(crate) fn memory_high(pod: &Pod, container: &Container, allocatable: i64, factor: f64) -> Option<i64> {
+    const PAGE: i64 = 4096;
+    let limit = container_resources(pod, container, allocatable).memory_limit.unwrap_or(allocatable);
+    let request =
+        amount(container.resources.as_ref().and_then(requests), "memory").map_or(0, quantity::value);
+    let high = request.saturating_add((limit.saturating_sub(request) as f64 * factor) as i64) / PAGE * PAGE;
+    (high > request && qos_class(pod) != Qos::Guaranteed).then_some(high)
 }
 
 /// How soon the kernel takes a container for its memory: the later, the more memory it has asked for, and sidecars no sooner than whom they serve.

@@ -1,9 +1,13 @@
 //! One list of all containers of a pod, whatever field they come from.
 
-use k8s_openapi::api::core::v1::{Container, EphemeralContainer, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{
+    Container, ContainerExtendedResourceRequest, EphemeralContainer, Pod, PodSpec,
+};
 use sha2::{Digest, Sha256};
 
 use crate::seam::PodRef;
+
+const RESTART_ALL: &str = "RestartAllContainers";
 
 /// Which role a container plays in its pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,8 +47,8 @@ impl PodContainer {
 
     /// Whether an end with `exit_code` is followed by another start.
     pub(crate) fn restarts_after(&self, exit_code: i32) -> bool {
-        if let Some(restart) = self.rule_for(exit_code) {
-            return restart;
+        if let Some(action) = self.action_after(exit_code) {
+            return action.starts_with("Restart");
         }
         match self.policy {
             RestartPolicy::Always => true,
@@ -53,7 +57,17 @@ impl PodContainer {
         }
     }
 
-    fn rule_for(&self, exit_code: i32) -> Option<bool> {
+    /// Whether an end with `exit_code` restarts all containers of the pod.
+    pub(super) fn restarts_all_after(&self, exit_code: i32) -> bool {
+        self.action_after(exit_code) == Some(RESTART_ALL)
+    }
+
+    /// Whether some end does.
+    pub(super) fn may_restart_all(&self) -> bool {
+        self.spec.restart_policy_rules.iter().flatten().any(|rule| rule.action == RESTART_ALL)
+    }
+
+    fn action_after(&self, exit_code: i32) -> Option<&str> {
         let rules = self.spec.restart_policy_rules.as_deref().unwrap_or_default();
         let matching = rules.iter().find(|rule| {
             rule.exit_codes.as_ref().is_some_and(|codes| {
@@ -61,7 +75,7 @@ impl PodContainer {
                 listed == (codes.operator == "In")
             })
         })?;
-        Some(matching.action.starts_with("Restart"))
+        Some(&matching.action)
     }
 
     /// Identifies the part of the spec whose change restarts a running container: name and image.
@@ -168,4 +182,13 @@ pub(crate) fn full_name(pod: &PodRef) -> String {
 /// `spec.hostNetwork`.
 pub(crate) fn host_network(pod: &Pod) -> bool {
     pod.spec.as_ref().and_then(|s| s.host_network).unwrap_or_default()
+}
+
+/// The extended resources of a container for which the scheduler has allocated devices of DRA drivers.
+pub(crate) fn extended_requests<'a>(
+    pod: &'a Pod,
+    container: &'a Container,
+) -> impl Iterator<Item = &'a ContainerExtendedResourceRequest> {
+    let claim = pod.status.iter().flat_map(|status| &status.extended_resource_claim_status);
+    claim.flat_map(|claim| &claim.request_mappings).filter(|request| request.container_name == container.name)
 }

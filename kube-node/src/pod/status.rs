@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::{
     api::core::v1::{
         ContainerState as ApiState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting,
-        ContainerStatus as ApiContainerStatus, HostIP, PodIP, PodStatus,
+        ContainerStatus as ApiContainerStatus, HostIP, PodIP, PodStatus, ResourceStatus,
     },
     apimachinery::pkg::apis::meta::v1::Time,
 };
@@ -17,6 +17,7 @@ use super::{
     plan::{Input, Wish, crash_wait, kept_until, restarts},
     resize,
     resources::qos_class,
+    restart_all,
     spec::{Kind, PodContainer, full_name, host_network, pod_ref},
 };
 use crate::seam::{ContainerState, ContainerStatus};
@@ -55,7 +56,11 @@ pub(crate) fn compute(input: &Input<'_>, wish: Wish, stopped: bool, facts: &Node
     let ended = input.memory.ended.as_ref().filter(|_| is_final(phase));
     let conditions =
         conditions::compute(input, phase, &init, &apps, old.conditions.as_deref().unwrap_or_default());
+    let (resources, allocated_resources) = resize::shown_whole(input).unzip();
     PodStatus {
+        resources,
+        allocated_resources: allocated_resources.flatten(),
+        extended_resource_claim_status: old.extended_resource_claim_status,
         phase: Some(phase.as_str().to_owned()),
         reason: ended.map(|ending| ending.reason.to_owned()).or(old.reason),
         message: ended.map(|ending| ending.message.clone()).or(old.message),
@@ -110,7 +115,7 @@ fn container_status(
     let running = latest.filter(|c| c.state == ContainerState::Running);
     let health = running.and_then(|c| input.memory.health.get(&c.id));
     let completed = container.kind == Kind::Init
-        && latest.is_some_and(|c| c.state == ContainerState::Exited && c.exit_code == 0);
+        && input.current(name).is_some_and(|c| c.state == ContainerState::Exited && c.exit_code == 0);
     let shown = latest.filter(|c| c.state != ContainerState::Created || !waits);
     ApiContainerStatus {
         name: name.to_owned(),
@@ -131,8 +136,20 @@ fn container_status(
         ),
         resources: shown.map(|c| resize::shown(input, container, c)),
         allocated_resources: shown.and_then(|_| container.spec.resources.as_ref()?.requests.clone()),
+        allocated_resources_status: devices(input, name),
         ..ApiContainerStatus::default()
     }
+}
+
+fn devices(input: &Input<'_>, container: &str) -> Option<Vec<ResourceStatus>> {
+    let found = input.memory.devices.iter().find(|(name, _)| name == container);
+    found.filter(|_| !input.memory.is_dropped).map(|(_, devices)| devices.clone())
+}
+
+/// Whether a status has fields that API servers before Kubernetes 1.36 drop.
+pub(crate) fn has_newer_fields(status: &PodStatus) -> bool {
+    let mut containers = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+    status.resources.is_some() || containers.any(|c| c.allocated_resources_status.is_some())
 }
 
 /// Whether a container might have been started. One that is still behind an init container stays waiting, even when the pod is gone.
@@ -210,15 +227,16 @@ fn wait_after_end(
     ended: &ContainerStatus,
 ) -> Option<(&'static str, String)> {
     let stopping = input.pod.metadata.deletion_timestamp.is_some() || input.memory.ended.is_some();
-    if stopping || !restarts(input, container, ended) {
+    let is_left = input.memory.is_over && input.is_superseded(ended);
+    if stopping || is_left || !restarts(input, container, ended) {
         return None;
     }
     if crash_wait(input, ended).is_some() {
         let delay = input.memory.crashes.get(&ended.name).map(|b| b.delay).unwrap_or_default();
         return Some(("CrashLoopBackOff", crash_message(input, &ended.name, delay)));
     }
-    let problem = input.memory.problems.get(&ended.name)?;
-    let (reason, message) = problem.shown(input.now);
+    let problem = input.memory.problems.get(&ended.name).map(|problem| problem.shown(input.now));
+    let (reason, message) = problem.or(input.is_superseded(ended).then_some(restart_all::WAITING))?;
     Some((reason, message.to_owned()))
 }
 

@@ -6,7 +6,7 @@ use kube_node_host::kernel::Version;
 use crate::seam::{SysctlScope, normalize_sysctl};
 
 /// Those that concern no other pod, with the kernel since which each has been a namespace's own.
-const SAFE: [(&str, Version); 12] = [
+const SAFE: [(&str, Version); 14] = [
     ("kernel.shm_rmid_forced", Version(0, 0)),
     ("net.ipv4.ip_local_port_range", Version(0, 0)),
     ("net.ipv4.tcp_syncookies", Version(0, 0)),
@@ -19,6 +19,8 @@ const SAFE: [(&str, Version); 12] = [
     ("net.ipv4.tcp_keepalive_probes", Version(4, 5)),
     ("net.ipv4.tcp_rmem", Version(4, 15)),
     ("net.ipv4.tcp_wmem", Version(4, 15)),
+    ("net.ipv4.tcp_slow_start_after_idle", Version(4, 15)),
+    ("net.ipv4.tcp_notsent_lowat", Version(4, 6)),
 ];
 
 /// Longest name, as the API has it.

@@ -346,3 +346,15 @@ fn a_node_critical_pod_is_killed_last_and_containers_inherit_the_pods_limits() {
     let inherited = resources(serde_json::json!({"resources": {"limits": {"cpu": "500m", "memory": "1Mi"}}}));
     assert_eq!((inherited.cpu_quota, inherited.memory_limit), (Some(50_000), Some(1 << 20)));
 }
+
+#[test]
+fn memory_is_throttled_between_request_and_limit() {
+    let high = |resources: serde_json::Value| {
+        let pod = pod(json!({"containers": [{"name": "c", "resources": resources}]}));
+        super::resources::memory_high(&pod, &containers(&pod)[0].spec, 1000 << 20, 0.5)
+            .map(|bytes| bytes >> 20)
+    };
+    assert_eq!(high(json!({"requests": {"memory": "100Mi"}, "limits": {"memory": "200Mi"}})), Some(150));
+    assert_eq!(high(json!({"requests": {"memory": "100Mi"}, "limits": {"memory": "100Mi"}})), None);
+    assert_eq!(high(json!({})), Some(500));
+}

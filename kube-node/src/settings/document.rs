@@ -52,6 +52,7 @@ pub(super) struct Document {
     pub(super) image_service_endpoint: String,
     pub(super) kube_reserved: Pairs,
     pub(super) max_pods: u32,
+    pub(super) memory_throttling_factor: Option<f64>,
     pub(super) merge_default_eviction_settings: bool,
     pub(super) node_lease_duration_seconds: u32,
     pub(super) node_status_report_frequency: Time,

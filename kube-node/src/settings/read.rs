@@ -74,6 +74,7 @@ impl Settings {
         set(&mut agent.cgroup_root, Some(document.cgroup_root.clone()).filter(|root| !root.is_empty()));
         agent.pod_pids_limit = u32::try_from(document.pod_pids_limit).ok().filter(|limit| *limit > 0);
         agent.single_process_oom_kill = document.single_process_oom_kill;
+        agent.memory_throttling_factor = document.memory_throttling_factor;
         agent.oom_score_adj = document.oom_score_adj.or(agent.oom_score_adj);
         agent.enforce_allocatable = match document.enforce_node_allocatable.as_deref() {
             None => true,

@@ -36,7 +36,6 @@ const IDLE: &[(&str, &str)] = &[
     ("makeIPTablesUtilChains", NETWORK),
     ("maxOpenFiles", PROCESS),
     ("maxParallelImagePulls", IMAGES),
-    ("memoryThrottlingFactor", "memory is not throttled below the limit"),
     ("nodeStatusMaxImages", "the node status lists the 50 largest images"),
     ("podCIDR", "the pod CIDR is read from the Node"),
     ("preloadedImagesVerificationAllowlist", IMAGES),
@@ -102,6 +101,7 @@ fn kept(name: &str) -> Option<(Vec<Value>, &'static str)> {
             (json!(["NeverVerify"]), "any pod may use any image on the node")
         }
         "memoryManagerPolicy" => (json!(["None"]), "all pods share all memory"),
+        "memoryReservationPolicy" => (json!(["None"]), "memory requests are not protected from reclaim"),
         "memorySwap" => (json!([{"swapBehavior": "NoSwap"}]), "containers get no swap"),
         "registerNode" => (json!([true]), "the kubelet always registers its Node"),
         "tlsMinVersion" => {

@@ -9,10 +9,14 @@ use k8s_openapi::api::core::v1::{
     ConfigMap, DownwardAPIVolumeFile, KeyToPath, Pod, Secret, Volume, VolumeProjection,
 };
 
-use super::atomic::{File, Payload};
+use super::{
+    atomic::{File, Payload},
+    certificate::Credential,
+    trust::anchors,
+};
 use crate::{
     Error, Result,
-    objects::Reference,
+    objects::{Reference, TrustBundle},
     pod::{
         fields::{FieldContext, field, resource},
         security::pod_context,
@@ -29,6 +33,9 @@ pub(super) struct Inputs {
     pub(super) secrets: BTreeMap<String, Option<Secret>>,
     /// Tokens by volume and path.
     pub(super) tokens: BTreeMap<(String, String), String>,
+    /// Pod certificates by volume and place among its sources.
+    pub(super) credentials: BTreeMap<(String, usize), Credential>,
+    pub(super) trust_bundles: Vec<TrustBundle>,
     pub(super) fields: FieldContext,
 }
 
@@ -54,6 +61,7 @@ pub(super) fn volume_references(volume: &Volume) -> Vec<Reference> {
     for source in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()) {
         out.extend(source.config_map.as_ref().map(|s| Reference::ConfigMap(s.name.clone())));
         out.extend(source.secret.as_ref().map(|s| Reference::Secret(s.name.clone())));
+        out.extend(source.cluster_trust_bundle.as_ref().map(|_| Reference::TrustBundles));
     }
     out
 }
@@ -75,7 +83,7 @@ pub(super) fn payload(pod: &Pod, volume: &Volume, inputs: &Inputs) -> Result<Opt
         downward(pod, source.items.as_deref().unwrap_or_default(), mode, inputs, &mut out)?;
     } else if let Some(source) = &volume.projected {
         let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
-        for part in source.sources.iter().flatten() {
+        for part in source.sources.iter().flatten().enumerate() {
             projection(pod, volume, part, mode, inputs, &mut out)?;
         }
     } else {
@@ -87,14 +95,11 @@ pub(super) fn payload(pod: &Pod, volume: &Volume, inputs: &Inputs) -> Result<Opt
 fn projection(
     pod: &Pod,
     volume: &Volume,
-    part: &VolumeProjection,
+    (place, part): (usize, &VolumeProjection),
     mode: i32,
     inputs: &Inputs,
     out: &mut Payload,
 ) -> Result<()> {
-    if part.cluster_trust_bundle.is_some() || part.pod_certificate.is_some() {
-        return Err(Error::Unsupported("projecting a clusterTrustBundle or podCertificate"));
-    }
     if let Some(source) = &part.config_map {
         let keys = Keys::new(source.items.as_deref(), mode, source.optional);
         keys.pick("configmap", &source.name, config_map(inputs, &source.name), out)?;
@@ -109,12 +114,31 @@ fn projection(
     if let Some(source) = &part.service_account_token {
         let token = inputs.tokens.get(&(volume.name.clone(), source.path.clone()));
         let token = token.ok_or_else(|| Error::not_found("service account token", &source.path))?;
-        let owner = only_user(pod);
-        // The group's right to read is added with the group.
-        let mode = if owner.is_some() || pod_context(pod).fs_group.is_some() { 0o600 } else { mode };
-        insert_for(owner, out, &source.path, token.clone().into_bytes(), mode);
+        insert_private(pod, out, &source.path, token.clone(), mode);
+    }
+    if let Some(source) = &part.cluster_trust_bundle {
+        insert_private(pod, out, &source.path, anchors(source, &inputs.trust_bundles)?, mode);
+    }
+    if let Some(source) = &part.pod_certificate {
+        let credential = inputs.credentials.get(&(volume.name.clone(), place));
+        let Credential { key, chain, .. } =
+            credential.ok_or_else(|| Error::not_found("pod certificate", &source.signer_name))?;
+        let paths = [&source.credential_bundle_path, &source.key_path, &source.certificate_chain_path];
+        for (path, text) in paths.into_iter().zip([format!("{key}{chain}"), key.clone(), chain.clone()]) {
+            if let Some(path) = path.as_deref().filter(|path| !path.is_empty()) {
+                insert_private(pod, out, path, text, mode);
+            }
+        }
     }
     Ok(())
+}
+
+/// Adds a file that only the pod's user or group may read, if it has one.
+fn insert_private(pod: &Pod, out: &mut Payload, path: &str, text: String, mode: i32) {
+    let owner = only_user(pod);
+    // The group's right to read is added with the group.
+    let mode = if owner.is_some() || pod_context(pod).fs_group.is_some() { 0o600 } else { mode };
+    insert_for(owner, out, path, text.into_bytes(), mode);
 }
 
 fn insert(out: &mut Payload, path: &str, data: Vec<u8>, mode: i32) {

@@ -14,6 +14,7 @@
 mod atomic;
 mod attached;
 mod backed;
+mod certificate;
 mod claim;
 mod collect;
 mod context;
@@ -43,6 +44,7 @@ mod teardown;
 #[cfg(test)]
 mod tests;
 mod token;
+mod trust;
 mod usage;
 mod users;
 mod work;

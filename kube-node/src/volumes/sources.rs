@@ -1,4 +1,4 @@
-//! What the content of volumes comes from: objects and tokens.
+//! What the content of volumes comes from: objects, tokens and certificates.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::{Pod, Volume};
 use kube::Client;
 
 use super::{
+    certificate::Certificates,
     collect::{Inputs, payload, volume_references},
     token::{Token, Tokens},
 };
@@ -20,11 +21,16 @@ use crate::{
 pub(super) struct Sources {
     objects: Objects,
     pub(super) tokens: Tokens,
+    certificates: Certificates,
 }
 
 impl Sources {
     pub(super) fn new(client: Client, clock: Clock, objects: Objects) -> Self {
-        Self { objects, tokens: Tokens::new(client, clock) }
+        Self {
+            objects,
+            tokens: Tokens::new(client.clone(), clock),
+            certificates: Certificates::new(client, clock),
+        }
     }
 
     /// What these volumes need, and when it should be asked for again.
@@ -46,18 +52,35 @@ impl Sources {
                     let found = self.objects.secret(&namespace, &name).await?;
                     inputs.secrets.insert(name, found);
                 }
+                Reference::TrustBundles => inputs.trust_bundles = self.objects.trust_bundles().await?,
             }
         }
         let renew = self.tokens(pod, volumes, &mut inputs).await?;
+        self.certificates(pod, volumes, &mut inputs).await?;
+        let renew = inputs.credentials.values().map(|credential| credential.renew).chain(renew).min();
         Ok((inputs, renew))
     }
 
+    async fn certificates(&self, pod: &Pod, volumes: &[Volume], inputs: &mut Inputs) -> Result<()> {
+        for volume in volumes {
+            for (place, part) in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()).enumerate()
+            {
+                let Some(source) = &part.pod_certificate else { continue };
+                let key = (pod_ref(pod).uid, volume.name.clone(), place);
+                let credential = Box::pin(self.certificates.credential(pod, key, source)).await;
+                let credential = credential.map_err(|error| setup_failed(volume, &error))?;
+                inputs.credentials.insert((volume.name.clone(), place), credential);
+            }
+        }
+        Ok(())
+    }
+
     /// Fails as a mount would when a ConfigMap, a Secret or a key is missing, for a node that writes no files. Volumes with a service
-    /// account token are left out: every pod has one, and nothing would read it.
+    /// account token or a pod certificate are left out: nothing would read them.
     pub(super) async fn check(&self, pod: &Pod, fields: FieldContext) -> Result<()> {
         let has_token = |volume: &Volume| {
             let mut parts = volume.projected.iter().flat_map(|p| p.sources.iter().flatten());
-            parts.any(|part| part.service_account_token.is_some())
+            parts.any(|part| part.service_account_token.is_some() || part.pod_certificate.is_some())
         };
         let all = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         let volumes =
@@ -95,6 +118,7 @@ impl Sources {
     /// Forgets what was only for this pod.
     pub(super) fn forget(&self, uid: &str) {
         self.tokens.forget(uid);
+        self.certificates.forget(uid);
     }
 }
 

@@ -68,6 +68,8 @@ pub(crate) struct Worker {
     reporting: bool,
     /// The pod's resource version when the last report was sent.
     reported_over: Option<String>,
+    /// Whether it had [newer fields](status::has_newer_fields).
+    reported_newer: bool,
     report_after: Option<Timestamp>,
     ops: JoinSet<(Option<Busy>, Outcome)>,
     starts: BTreeMap<String, tokio::task::AbortHandle>,
@@ -118,6 +120,7 @@ impl Worker {
             outdated: false,
             reporting: false,
             reported_over: None,
+            reported_newer: false,
             report_after: None,
             ops: JoinSet::new(),
             starts: BTreeMap::new(),
@@ -136,6 +139,7 @@ impl Worker {
             context,
         };
         worker.remember_restarts();
+        worker.memory.whole = crate::pod::resize::adopted_whole(&worker.pod);
         match admission {
             Admission::Admitted => {}
             Admission::Fits => worker.unplaced = true,
@@ -242,14 +246,16 @@ impl Worker {
 
     fn subject(&self) -> Subject {
         let running = self.observed.containers().iter().filter(|c| c.state == ContainerState::Running);
+        let input = self.input(self.context.clock.now());
         Subject {
+            round: input.round(),
             context: Arc::clone(&self.context),
             pod: Arc::clone(&self.pod),
             containers: Arc::clone(&self.containers),
             sandbox: self.observed.ready_sandbox().cloned(),
             mounted: Arc::clone(&self.mounted),
             running: Arc::new(running.map(|c| (c.name.clone(), c.id.clone())).collect()),
-            as_running: crate::pod::resize::as_running(&self.input(self.context.clock.now())).map(Arc::new),
+            as_running: crate::pod::resize::as_running(&input).map(Arc::new),
         }
     }
 
@@ -260,8 +266,9 @@ impl Worker {
         self.check_deadline(now);
         let subject = self.subject();
         self.probes.follow(&subject, &self.observed, &mut self.memory);
+        let wish = wish(&self.input(now), self.vanished, self.ended_at);
+        self.memory.is_over |= wish != Wish::Run || is_final(phase(&self.input(now)));
         let input = self.input(now);
-        let wish = wish(&input, self.vanished, self.ended_at);
         let planned = plan(&input, wish);
         let stopped = wish != Wish::Run && self.is_stopped();
         let silence = self.silence(wish, &planned.actions, now);

@@ -110,7 +110,19 @@ fn first_health(container: &PodContainer, status: &ContainerStatus, pod: &Pod) -
         started: container.spec.startup_probe.is_none() || told.is_some_and(|s| s.started == Some(true)),
         ready: container.kind != Kind::Init
             && (container.spec.readiness_probe.is_none() || told.is_some_and(|s| s.ready)),
+        probed: false,
         restart: None,
+    }
+}
+
+/// Takes from a status that came after the containers were found what no probe has said yet.
+pub(super) fn adopt(pod: &Pod, containers: &[PodContainer], observed: &Observed, memory: &mut Memory) {
+    for container in containers {
+        let Some(status) = observed.latest(container.name()) else { continue };
+        let Some(health) = memory.health.get_mut(&status.id) else { continue };
+        let told = first_health(container, status, pod);
+        health.started |= told.started;
+        health.ready |= told.ready && !health.probed;
     }
 }
 
@@ -126,7 +138,7 @@ pub(super) fn apply(
     let Some(health) = memory.health.get_mut(&verdict.id) else { return };
     match (verdict.kind, verdict.success) {
         (VerdictKind::Startup, true) => health.started = true,
-        (VerdictKind::Readiness, success) => health.ready = success,
+        (VerdictKind::Readiness, success) => (health.ready, health.probed) = (success, true),
         (VerdictKind::Liveness, true) => {}
         (VerdictKind::Startup, false) => {
             health.restart = Some(restart(container, "startup", container.spec.startup_probe.as_ref()))

@@ -18,6 +18,7 @@ use crate::{
         names,
         observed::Busy,
         plan::Action,
+        resize::{Whole, whole},
         security::has_own_users,
         spec::{PodContainer, pod_ref},
     },
@@ -38,8 +39,8 @@ pub(super) enum Outcome {
     Started(String, Result<(ContainerId, ResourceRequirements), start::StartError>),
     /// A preStop hook is over.
     Hooked,
-    /// These containers have got other resources; the error is why not all have.
-    Resized(Vec<(ContainerId, ResourceRequirements)>, Result<()>),
+    /// These containers have got other resources; then what the pod has as a whole, or why not all have.
+    Resized(Vec<(ContainerId, ResourceRequirements)>, Result<Whole>),
     Stopped(ContainerId, Result<()>),
     Removed(ContainerId),
     Deleted(Result<()>),
@@ -57,6 +58,8 @@ pub(super) struct Subject {
     pub(super) mounted: Arc<Mounted>,
     /// Ids of the running containers by name, for ephemeral containers' targets.
     pub(super) running: Arc<Vec<(String, ContainerId)>>,
+    /// The round that new containers belong to, see [`crate::pod::restart_all`].
+    pub(super) round: u32,
     /// The pod with the resources that its running containers have, while a resize is not through.
     pub(super) as_running: Option<Arc<Pod>>,
 }
@@ -158,7 +161,7 @@ pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
         }
         Action::Resize(changes) => {
             let (given, result) = resize::resize(&subject, &changes).await;
-            Outcome::Resized(given, result)
+            Outcome::Resized(given, result.map(|()| whole(&subject.pod)))
         }
         Action::Stop { id, name, grace, message, hooks, .. } => {
             let result = stop(&subject, &id, &name, grace, message, hooks).await;

@@ -25,14 +25,19 @@ async fn give(
     changes: &[Change],
     given: &mut Vec<(ContainerId, ResourceRequirements)>,
 ) -> Result<()> {
-    check_memory(subject, changes).await?;
-    let _shared = subject.context.resizing.read().await;
     let whole = subject.context.pod_resources(&subject.pod);
-    limit_pod(subject, growing(changes, &whole)).await?;
+    let before = subject.context.pod_resources(subject.as_running.as_ref().unwrap_or(&subject.pod));
+    check_memory(subject, changes).await?;
+    check_pod_memory(subject, &before, &whole).await?;
+    let _shared = subject.context.resizing.read().await;
+    limit_pod(subject, growing(&before, &whole)).await?;
     let capacity = subject.context.capacity.memory_bytes;
     for Change { id, name, .. } in changes {
         let Some(container) = subject.container(name) else { continue };
-        let resources = container_resources(&subject.pod, &container.spec, capacity);
+        let mut resources = container_resources(&subject.pod, &container.spec, capacity);
+        if subject.context.config.memory_throttling_factor.is_some() {
+            resources.unified = subject.context.unified(&subject.pod, &container.spec).await?;
+        }
         subject.context.runtime.update_container(id, &resources).await?;
         given.push((id.clone(), container.spec.resources.clone().unwrap_or_default()));
     }
@@ -58,12 +63,10 @@ async fn limit_pod(subject: &Subject, resources: Resources) -> Result<()> {
 }
 
 /// Those of the pod's limits that grow.
-fn growing(changes: &[Change], whole: &Resources) -> Resources {
-    let grows = |limit: fn(&Change) -> [i64; 2]| {
-        changes.iter().map(limit).map(|[from, to]| i128::from(to) - i128::from(from)).sum::<i128>() > 0
-    };
-    let cpu = grows(|change| [change.from.cpu[1], change.to.cpu[1]]);
-    let memory = grows(|change| [change.from.memory[1], change.to.memory[1]]);
+fn growing(before: &Resources, whole: &Resources) -> Resources {
+    let grows = |from: Option<i64>, to| from.is_some() && from < to;
+    let (cpu, memory) =
+        (grows(before.cpu_quota, whole.cpu_quota), grows(before.memory_limit, whole.memory_limit));
     Resources {
         cpu_quota: whole.cpu_quota.filter(|_| cpu),
         cpu_period: whole.cpu_period.filter(|_| cpu),
@@ -72,13 +75,33 @@ fn growing(changes: &[Change], whole: &Resources) -> Resources {
     }
 }
 
+/// Refuses a pod-level memory limit below what all containers use together.
+async fn check_pod_memory(subject: &Subject, before: &Resources, whole: &Resources) -> Result<()> {
+    let is_own = subject.pod.spec.as_ref().is_some_and(|spec| spec.resources.is_some());
+    let shrinks = |limit: &i64| is_own && before.memory_limit.is_none_or(|before| *limit < before);
+    let Some(limit) = whole.memory_limit.filter(shrinks) else { return Ok(()) };
+    let mut used = 0_u64;
+    for (_, id) in subject.running.iter() {
+        used = used.saturating_add(memory_usage(subject, id).await?);
+    }
+    match used < u64::try_from(limit).unwrap_or_default() {
+        true => Ok(()),
+        false => Err(Error::Failed(format!(
+            "cannot decrease memory limits: attempting to set pod memory limit ({limit}) below current usage ({used})"
+        ))),
+    }
+}
+
+async fn memory_usage(subject: &Subject, id: &ContainerId) -> Result<u64> {
+    let stats = subject.context.runtime.cpu_and_memory(&ContainerFilter::by_id(id.clone())).await?;
+    Ok(stats.first().map_or(0, |stats| stats.memory_working_set))
+}
+
 /// Refuses to take memory away that is in use: the kernel would kill for it.
 async fn check_memory(subject: &Subject, changes: &[Change]) -> Result<()> {
     let mut errors = Vec::new();
     for change in changes.iter().filter(|change| change.takes_memory()) {
-        let filter = ContainerFilter::by_id(change.id.clone());
-        let stats = subject.context.runtime.cpu_and_memory(&filter).await?;
-        let used = stats.first().map_or(0, |stats| stats.memory_working_set);
+        let used = memory_usage(subject, &change.id).await?;
         let limit = change.to.memory[1];
         if used >= u64::try_from(limit).unwrap_or_default() {
             errors.push(format!(

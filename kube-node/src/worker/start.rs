@@ -1,12 +1,10 @@
 //! Starting one container: image, environment, mounts, create, start, postStart.
 
-use std::sync::Arc;
-
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube_node_host::kernel;
 
-use super::{claims, hooks, mounts, ops::Subject, pull, resize, resources};
+use super::{claims, hooks, mounts, ops::Subject, pull, resize};
 use crate::config::{Config, Files};
 use crate::env::EnvContext;
 use crate::events::Level;
@@ -14,6 +12,7 @@ use crate::objects::Reference;
 use crate::pod::config::{ContainerInputs, container_config};
 use crate::pod::isolation::{check_container, check_selinux};
 use crate::pod::mirror::is_static;
+use crate::pod::names;
 use crate::pod::security::SeccompRules;
 use crate::pod::spec::{PodContainer, pod_ref};
 use crate::seam::{ContainerConfig, ContainerId, ImageStatus, Mount};
@@ -127,10 +126,12 @@ async fn configure(
     let seccomp = SeccompRules { folder: root_dir.join("seccomp"), by_default: *seccomp_default };
     let inputs = ContainerInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp };
     let mut config = container_config(&subject.pod, container, inputs)?;
+    if subject.round > 0 {
+        config.annotations.insert(names::ROUND.to_owned(), subject.round.to_string());
+    }
     if subject.context.config.files == Files::Write {
         config.devices = container_devices(&container.spec, &subject.mounted)?;
-        let node = Arc::clone(&subject.context.config);
-        config.linux.resources.unified = blocking(move || Ok(resources::unified(&node))).await?;
+        config.linux.resources.unified = subject.context.unified(&subject.pod, &container.spec).await?;
     }
     let uid = pod_ref(&subject.pod).uid;
     let granted = subject.context.devices.granted(&uid, container.name()).await?;
@@ -158,7 +159,12 @@ async fn environment(subject: &Subject, container: &PodContainer) -> Result<Vec<
                 let found = context.objects.secret(&namespace, &name).await?;
                 env.secrets.insert(name, found);
             }
+            Reference::TrustBundles => {}
         }
+    }
+    if context.config.files == Files::Write {
+        let (mounted, spec) = (subject.mounted.clone(), container.spec.clone());
+        env.files = Some(blocking(move || env::file::read_all(&spec, &mounted)).await?);
     }
     env::resolve(&subject.pod, &container.spec, &env)
 }

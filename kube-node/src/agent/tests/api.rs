@@ -34,6 +34,10 @@ pub(crate) struct FakeApi {
     pub(crate) answers_after: Duration,
     /// How long a watch takes for each change.
     pub(crate) watches_after: Duration,
+    /// Fields of a status that are dropped from patches.
+    pub(crate) drops: &'static [&'static str],
+    /// Nothing is answered while this is held for writing.
+    pub(crate) outage: Arc<tokio::sync::RwLock<()>>,
 }
 
 #[derive(Clone)]
@@ -115,6 +119,8 @@ impl FakeApi {
             clock,
             answers_after: Duration::ZERO,
             watches_after: Duration::ZERO,
+            drops: &[],
+            outage: Arc::default(),
         }
     }
 
@@ -129,6 +135,11 @@ impl FakeApi {
 
     pub(crate) fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<Value> {
         self.state.lock().objects.get(&(resource.to_owned(), namespace.to_owned(), name.to_owned())).cloned()
+    }
+
+    pub(crate) fn all(&self, resource: &str) -> Vec<Value> {
+        let state = self.state.lock();
+        state.objects.iter().filter(|(key, _)| key.0 == resource).map(|(_, object)| object.clone()).collect()
     }
 
     /// Creates or replaces an object.
@@ -207,6 +218,7 @@ impl FakeApi {
     }
 
     async fn answer(&self, request: Request<kube::client::Body>) -> Response<Body> {
+        drop(self.outage.read().await);
         let (parts, body) = request.into_parts();
         let target = Target::parse(&parts.uri);
         let bytes = body.collect().await.map(|b| b.to_bytes()).unwrap_or_default();
@@ -221,6 +233,9 @@ impl FakeApi {
             (Method::POST, _) => self.create(&target, sent),
             (Method::PATCH, Some(mut object)) => {
                 merge(&mut object, sent);
+                if let Some(status) = object.get_mut("status").and_then(Value::as_object_mut) {
+                    status.retain(|field, _| !self.drops.contains(&field.as_str()));
+                }
                 let changed = self.change(target.key(), Some(object));
                 if !self.answers_after.is_zero() {
                     tokio::time::sleep(self.answers_after).await;
@@ -240,6 +255,9 @@ impl FakeApi {
         }
         object["metadata"]["namespace"] = json!(target.namespace);
         object["metadata"]["uid"] = json!(format!("api-{}", self.state.lock().log.len()));
+        if let Some(prefix) = object["metadata"]["generateName"].as_str() {
+            object["metadata"]["name"] = json!(format!("{prefix}{}", self.state.lock().log.len()));
+        }
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let key = (target.resource.clone(), target.namespace.clone(), name);
         if self.state.lock().objects.contains_key(&key) {

@@ -12,6 +12,7 @@ mod panics;
 mod replacing;
 mod resizing;
 mod rest;
+mod restart_all;
 mod sandbox;
 mod server;
 mod sidecars;

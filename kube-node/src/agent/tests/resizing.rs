@@ -96,3 +96,55 @@ async fn a_resize_waits_for_room_and_survives_the_agent() {
     cluster.resize("one", "700m");
     cluster.until("one", "as it was", has("700m")).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_gets_other_resources_as_a_whole() {
+    let (cluster, config) = Cluster::of_one_cpu();
+    cluster.start_with(config, Vec::new());
+    let mut object = pod("web", "Always", json!([{"name": "c", "image": "web"}]));
+    object["spec"]["resources"] = of("100m");
+    cluster.api.put("pods", object);
+    let has = |cpu: &'static str| {
+        move |pod: &Value| {
+            pod["status"]["resources"] == of(cpu) && pod["status"]["allocatedResources"]["cpu"] == cpu
+        }
+    };
+    cluster.until("web", "ready", |pod| has("100m")(pod) && phase(pod) == "Running").await;
+    cluster.api.respec("web", |spec| spec["resources"] = of("250m"));
+    let pod = cluster.until("web", "resized", has("250m")).await;
+    assert!(condition(&pod, "PodResizeInProgress").is_null());
+    assert_eq!(cluster.resources().await.cpu_quota, Some(25_000), "a container has the pod's limit");
+    cluster.api.respec("web", |spec| spec["resources"] = of("2"));
+    let pod = cluster
+        .until("web", "refused", |pod| condition(pod, "PodResizePending")["reason"] == "Infeasible")
+        .await;
+    assert!(has("250m")(&pod), "{pod:#}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn fields_that_the_api_server_drops_are_not_sent_for_ever() {
+    let (mut cluster, config) = Cluster::of_one_cpu();
+    cluster.api.drops = &["resources", "allocatedResources"];
+    cluster.start_with(config, Vec::new());
+    let mut object = pod("web", "Always", json!([{"name": "c", "image": "web"}]));
+    object["spec"]["resources"] = of("100m");
+    cluster.api.put("pods", object);
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    assert_eq!(cluster.api.history("web").len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_init_container_gets_other_resources() {
+    let (cluster, config) = Cluster::of_one_cpu();
+    cluster.start_with(config, Vec::new());
+    let mut object = asking("web", "100m");
+    object["spec"]["initContainers"] = json!([{"name": "init", "image": "web", "resources": of("100m")}]);
+    cluster.api.put("pods", object);
+    let has = |cpu: &'static str| {
+        move |pod: &Value| pod["status"]["initContainerStatuses"][0]["resources"] == of(cpu)
+    };
+    cluster.until("web", "initializing", has("100m")).await;
+    cluster.api.respec("web", |spec| spec["initContainers"][0]["resources"] = of("300m"));
+    cluster.until("web", "resized", has("300m")).await;
+    assert_eq!(cluster.resources().await.cpu_quota, Some(30_000));
+}

@@ -198,3 +198,51 @@ async fn a_program_has_static_pods_of_its_own() {
     );
     assert!(agent.expect("valid").with_static_pods([pod("no name")]).is_err());
 }
+
+fn write_probed(folder: &tempfile::TempDir) {
+    let probe = "{tcpSocket: {port: 80}, initialDelaySeconds: 10}";
+    write(folder, &format!("etcd, readinessProbe: {probe}, startupProbe: {probe}"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_stays_ready_when_the_kubelet_restarts() {
+    let (cluster, folder) = cluster();
+    write_probed(&folder);
+    let (end, task) = cluster.start_with(config(&folder), Vec::new());
+    let before = cluster.ready_mirror("etcd").await;
+    end.cancel();
+    task.await.expect("the agent ends");
+    // Static pods are found before the API server answers.
+    let outage = cluster.api.outage.write().await;
+    cluster.start_with(config(&folder), Vec::new());
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    drop(outage);
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    assert_eq!(cluster.mirror(), Some(before));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_is_ready_again_when_its_node_is_heard_again() {
+    let (mut cluster, folder) = cluster();
+    write_probed(&folder);
+    // Watches tell nothing.
+    cluster.api.watches_after = Duration::from_secs(3600);
+    // So the first kubelet makes the mirror, and the second one lists it.
+    let silent = cluster.start_with(config(&folder), Vec::new());
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    silent.0.cancel();
+    silent.1.await.expect("the agent ends");
+    cluster.start_with(config(&folder), Vec::new());
+    let mut mirror = cluster.ready_mirror("etcd").await;
+    let outage = cluster.api.outage.write().await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let before = condition(&mirror, "Ready").clone();
+    let mut conditions = mirror["status"]["conditions"].as_array_mut().expect("conditions").iter_mut();
+    conditions.find(|c| c["type"] == "Ready").expect("there")["status"] = json!("False");
+    cluster.api.put("pods", mirror);
+    drop(outage);
+    let began = tokio::time::Instant::now();
+    let after = cluster.ready_mirror("etcd").await;
+    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
+    assert_ne!(condition(&after, "Ready")["lastTransitionTime"], before["lastTransitionTime"]);
+}

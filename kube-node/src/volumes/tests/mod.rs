@@ -1,5 +1,6 @@
 //! Volumes of pods over a small API and a driver whose volumes are folders.
 
+mod certificates;
 mod crashes;
 mod csi;
 mod files;

@@ -19,13 +19,22 @@ impl Worker {
     pub(super) async fn look_patiently(&mut self) -> bool {
         loop {
             match self.look().await {
-                Ok(observed) => return std::mem::replace(&mut self.observed, observed) != self.observed,
+                Ok(observed) => {
+                    let has_changed = std::mem::replace(&mut self.observed, observed) != self.observed;
+                    return self.look_at_devices() || has_changed;
+                }
                 Err(error) => {
                     tracing::warn!(pod = %pod_ref(&self.pod), %error, "failed to query the container runtime")
                 }
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
+    }
+
+    /// Whether the health of the pod's devices has changed. A pod that has given them back shows how they were last.
+    fn look_at_devices(&mut self) -> bool {
+        let health = self.context.devices.health(self.pod.metadata.uid.as_deref().unwrap_or_default());
+        !health.is_empty() && std::mem::replace(&mut self.memory.devices, health) != self.memory.devices
     }
 
     async fn look(&mut self) -> Result<Observed> {

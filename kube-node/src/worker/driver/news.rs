@@ -10,11 +10,13 @@ use crate::{
     pod::{
         conditions::RESIZING,
         mirror::{is_mirror, is_static, with_status_of},
+        observed::is_alive,
         phase::{is_final, phase, says_over},
+        restart_all,
         spec::containers,
     },
     volumes::shows_pod,
-    worker::{Latest, News},
+    worker::{Latest, News, lifecycle::adopt},
 };
 
 impl Worker {
@@ -69,14 +71,31 @@ impl Worker {
             self.untold_since = Some(self.context.clock.now());
         }
         self.outdated |= (respec || relabelled) && shows_pod(&pod);
-        let mut status = overlay(pod.status.clone().unwrap_or_default(), self.pod.status.clone());
+        let is_adopted = self.is_first_mirror(&pod);
+        let own = self.pod.status.clone().filter(|_| !is_adopted);
+        let mut status = overlay(pod.status.clone().unwrap_or_default(), own);
         believe_end(&pod, &mut status);
+        believe_unready(&self.known, &pod, &mut status);
         (self.pod, self.known) = (Arc::clone(&pod), pod);
         self.set_status(status);
+        if is_adopted {
+            adopt(&self.pod, &self.containers, &self.observed, &mut self.memory);
+        }
         if respec {
+            self.memory.is_dropped = false;
             self.containers = Arc::new(containers(&self.pod));
             self.memory.problems.clear();
         }
+    }
+
+    /// Whether this is the first that a static pod's worker hears of what an earlier kubelet has told of the containers that run.
+    fn is_first_mirror(&self, pod: &Pod) -> bool {
+        let running = || self.observed.containers().iter().filter(|c| is_alive(c));
+        let mut told = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+        let runs = |id: &str| running().any(|c| id.ends_with(&format!("//{}", c.id)));
+        is_static(pod)
+            && version(&self.pod).is_none()
+            && told.any(|c| c.container_id.as_deref().is_some_and(runs))
     }
 
     /// A decoded pod takes 10 KB and more, so it is copied only for a status that the API server does not have.
@@ -100,6 +119,17 @@ fn believe_end(known: &Pod, own: &mut PodStatus) {
     }
 }
 
+/// The node lifecycle controller marks the pods of a silent node as not ready. Becoming ready again is a transition, with a time of its own.
+fn believe_unready(before: &Pod, now: &Pod, own: &mut PodStatus) {
+    let ready =
+        |pod: &Pod| pod.status.as_ref()?.conditions.as_ref()?.iter().find(|c| c.type_ == "Ready").cloned();
+    let was_ready = ready(before).is_some_and(|ready| ready.status == "True");
+    let own = own.conditions.iter_mut().flatten().find(|c| c.type_ == "Ready");
+    if let Some((own, told)) = own.zip(ready(now)).filter(|(_, told)| was_ready && told.status != "True") {
+        *own = told;
+    }
+}
+
 /// How new a pod is.
 pub(super) fn version(pod: &Pod) -> Option<u64> {
     pod.metadata.resource_version.as_deref()?.parse().ok()
@@ -120,9 +150,16 @@ fn overlay(theirs: PodStatus, own: Option<PodStatus>) -> PodStatus {
     own.conditions = Some(all);
     // A controller's, which may make claims after the pod has come here.
     own.resource_claim_statuses = theirs.resource_claim_statuses;
+    own.extended_resource_claim_status = theirs.extended_resource_claim_status;
     own
 }
 
 /// Condition types that the node writes.
-const OWNED: [&str; 5] =
-    ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"];
+const OWNED: [&str; 6] = [
+    "PodReadyToStartContainers",
+    "Initialized",
+    "Ready",
+    "ContainersReady",
+    "PodScheduled",
+    restart_all::CONDITION,
+];

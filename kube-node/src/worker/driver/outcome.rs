@@ -12,6 +12,7 @@ use crate::{
     pod::{
         backoff::Backoff,
         observed::{Busy, Problem, Volumes},
+        resize::Whole,
         spec::{full_name, pod_ref},
     },
     seam::{ContainerId, ContainerReason, ContainerState},
@@ -114,9 +115,10 @@ impl Worker {
         }
     }
 
-    fn resized(&mut self, given: Vec<Given>, result: Result<()>, now: Timestamp) {
+    fn resized(&mut self, given: Vec<Given>, result: Result<Whole>, now: Timestamp) {
         self.memory.given.extend(given);
-        self.memory.resize_error = result.err().map(|error| error.to_string());
+        self.memory.resize_error =
+            result.map(|whole| self.memory.whole = whole).err().map(|error| error.to_string());
         if self.memory.resize_error.is_some() {
             self.held.insert(Busy::Resize, now + RESIZE_RETRY);
         }

@@ -16,6 +16,7 @@ use crate::{
         plan::{Action, Wish},
         read::read,
         spec::pod_ref,
+        status::has_newer_fields,
     },
     seam::ContainerState,
     worker::{
@@ -56,7 +57,7 @@ impl Worker {
             return false;
         }
         let is_over = says_over(wanted);
-        self.reporting = true;
+        (self.reporting, self.reported_newer) = (true, has_newer_fields(wanted));
         self.reported_over.clone_from(&self.pod.metadata.resource_version);
         let subject = subject.clone();
         self.ops.spawn(async move { (None, send_status(subject, change, is_over).await) });
@@ -95,6 +96,8 @@ impl Worker {
             let pod = read(answer).map_err(|error| Error::Failed(format!("cannot read the pod: {error}")))?;
             self.accept_answer(pod);
         }
+        self.memory.is_dropped |=
+            self.reported_newer && !self.known.status.as_ref().is_some_and(has_newer_fields);
         Ok(Head::of(answer).version != self.reported_over.as_deref().unwrap_or_default())
     }
 }

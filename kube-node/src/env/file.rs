@@ -1,0 +1,111 @@
+//! Environment variables from files in a pod's volumes (`fileKeyRef`), whose lines are `NAME='value'`.
+
+use std::{collections::BTreeMap, io, path::Path};
+
+use k8s_openapi::api::core::v1::{Container, FileKeySelector};
+use kube_node_host::folder::Folder;
+
+use crate::{Error, Result, volumes::Mounted};
+
+/// The longest file, in bytes. A container has written it.
+const LIMIT: usize = 1 << 20;
+
+/// The content of the files that exist, by volume and path.
+pub(crate) type Files = BTreeMap<(String, String), String>;
+
+/// Reads the files that a container's variables name. Blocks.
+pub(crate) fn read_all(container: &Container, mounted: &Mounted) -> Result<Files> {
+    let mut files = Files::new();
+    let sources = container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref());
+    for FileKeySelector { volume_name, path, .. } in sources.filter_map(|source| source.file_key_ref.as_ref())
+    {
+        let missing = || Error::Invalid(format!("cannot find volume {volume_name:?} for fileKeyRef"));
+        let volume = mounted.volumes.get(volume_name).ok_or_else(missing)?;
+        match read(&volume.path, Path::new(path)) {
+            Ok(text) => drop(files.insert((volume_name.clone(), path.clone()), text)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(Error::Invalid(format!("cannot read env file {path:?}: {error}"))),
+        }
+    }
+    Ok(files)
+}
+
+fn read(volume: &Path, path: &Path) -> io::Result<String> {
+    let volume = Folder::open(volume)?;
+    let size = usize::try_from(rustix::fs::fstat(volume.find(path)?)?.st_size).unwrap_or(usize::MAX);
+    let data = if size <= LIMIT { volume.read(path, size)? } else { None };
+    let data = data.ok_or_else(|| io::Error::other("not a regular file of at most 1 MiB"))?;
+    Ok(String::from_utf8_lossy(&data).into_owned())
+}
+
+/// The value that a selector names; `None` for an optional one that is not there.
+pub(super) fn value(files: &Files, selector: &FileKeySelector) -> Result<Option<String>> {
+    let FileKeySelector { volume_name, path, key, optional } = selector;
+    let text = files.get(&(volume_name.clone(), path.clone())).map_or("", String::as_str);
+    // No error quotes the file: it may hold secrets.
+    match find(text, key).map_err(|why| Error::Invalid(format!("cannot parse env file {path:?}: {why}")))? {
+        None if *optional != Some(true) => {
+            Err(Error::Invalid(format!("environment variable key {key:?} not found in file {path:?}")))
+        }
+        found => Ok(found.map(str::to_owned)),
+    }
+}
+
+/// The first value of a key.
+fn find<'a>(mut text: &'a str, key: &str) -> Result<Option<&'a str>, &'static str> {
+    let first_line = |text: &'a str| text.split_once('\n').unwrap_or((text, ""));
+    loop {
+        text = text.trim_start();
+        let (line, rest) = first_line(text);
+        match line.split_once('=') {
+            _ if text.is_empty() => return Ok(None),
+            _ if line.starts_with('#') => text = rest,
+            None | Some(("", _)) => return Err("expected NAME='value'"),
+            Some((name, _)) => {
+                let quoted = text.get(name.len() + 1..).unwrap_or_default().trim_start_matches([' ', '\t']);
+                let value = quoted.strip_prefix('\'').and_then(|value| value.split_once('\''));
+                let (value, after) = value.ok_or("a value must be enclosed in single quotes")?;
+                let (trail, rest) = first_line(after);
+                if !trail.trim().is_empty() && !trail.trim().starts_with('#') {
+                    return Err("unexpected text after a closing quote");
+                }
+                if name.trim_end() == key {
+                    return Ok(Some(value));
+                }
+                text = rest;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_literal_and_in_single_quotes() {
+        for (text, expected) in [
+            ("# A='no'\n\n  A = 'x # $y' # why\n", Ok(Some("x # $y"))),
+            ("B='1\nA=2'\nA='3\n4'", Ok(Some("3\n4"))),
+            ("A=''", Ok(Some(""))),
+            ("B='1'\n", Ok(None)),
+            ("A=1", Err(())),
+            ("A=\"1\"", Err(())),
+            ("A='1''2'", Err(())),
+            ("A='1", Err(())),
+            ("A\n", Err(())),
+        ] {
+            assert_eq!(find(text, "A").map_err(drop), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn only_a_small_regular_file_in_the_volume_is_read() {
+        let (volume, other) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        std::fs::write(volume.path().join("env"), "A='1'").unwrap();
+        std::fs::write(volume.path().join("large"), vec![b'#'; LIMIT + 1]).unwrap();
+        std::os::unix::fs::symlink(other.path(), volume.path().join("link")).unwrap();
+        let read = |name: &str| read(volume.path(), Path::new(name)).ok();
+        assert_eq!(["env", "large", "link", "none"].map(read), [Some("A='1'".to_owned()), None, None, None]);
+    }
+}

@@ -1,0 +1,122 @@
+//! Projections of ClusterTrustBundles and pod certificates.
+
+use std::time::Duration;
+
+use k8s_openapi::ByteString;
+use rcgen::{CertificateSigningRequestParams, KeyPair, PublicKeyData};
+
+use super::*;
+use crate::volumes::trust::pem;
+
+fn certificate(content: &str) -> String {
+    pem("CERTIFICATE", content.as_bytes())
+}
+
+fn projecting(source: Value) -> Pod {
+    let mut pod = pod("p", json!([{"name": "v", "projected": {"sources": [source]}}]));
+    pod.spec.get_or_insert_default().node_name = Some("n1".to_owned());
+    pod
+}
+
+#[tokio::test]
+async fn trust_bundles_are_selected_and_merged() {
+    let node = Node::new();
+    let [a, b, c] = ["a", "b", "c"].map(certificate);
+    for (name, signer, live, text) in [
+        ("one", "x.io/s", "yes", format!("a comment\n{b}{a}")),
+        ("two", "x.io/s", "yes", b.clone()),
+        ("old", "x.io/s", "no", c.clone()),
+        ("alien", "y.io/s", "yes", c.clone()),
+    ] {
+        let spec = json!({"signerName": signer, "trustBundle": text});
+        node.api.put(
+            "clustertrustbundles",
+            json!({"metadata": {"name": name, "labels": {"live": live}}, "spec": spec}),
+        );
+    }
+    let volumes = node.volumes(Vec::new());
+    for (mut source, expected) in [
+        (json!({"name": "old"}), Some(c.clone())),
+        (
+            json!({"signerName": "x.io/s", "labelSelector": {"matchLabels": {"live": "yes"}}}),
+            Some(format!("{a}{b}")),
+        ),
+        (json!({"signerName": "x.io/s", "labelSelector": {}}), Some(format!("{a}{b}{c}"))),
+        (json!({"signerName": "x.io/s"}), None),
+        (json!({"name": "none"}), None),
+        (json!({"name": "none", "optional": true}), Some(String::new())),
+    ] {
+        source["path"] = "ca.pem".into();
+        let mounted = mount(&volumes, &projecting(json!({"clusterTrustBundle": source}))).await;
+        assert_eq!(mounted.ok().and_then(|mounted| read(&mounted, "v", "ca.pem")), expected, "{source}");
+    }
+}
+
+impl Node {
+    fn with_identities() -> Self {
+        let node = Self::new();
+        node.api.put("nodes", json!({"metadata": {"name": "n1", "uid": "node"}}));
+        node.api.put(
+            "serviceaccounts",
+            json!({"metadata": {"name": "default", "namespace": "default", "uid": "sa"}}),
+        );
+        node
+    }
+
+    /// Answers the open request, whose spec is returned.
+    fn sign(&self, verdict: &str, chain: &str) -> Value {
+        let mut open = self.api.all("podcertificaterequests");
+        open.retain(|request| request["status"].is_null());
+        let [request] = &mut open[..] else { panic!("{open:?}") };
+        request["status"] = json!({"conditions": [{"type": verdict, "reason": "Because"}],
+            "certificateChain": certificate(chain), "beginRefreshAt": self.clock.now() + Duration::from_secs(3000)});
+        self.api.put("podcertificaterequests", request.clone())["spec"].take()
+    }
+}
+
+fn wanting(key_type: &str) -> Pod {
+    projecting(json!({"podCertificate": {"signerName": "x.io/s", "keyType": key_type,
+        "credentialBundlePath": "both", "keyPath": "key", "certificateChainPath": "chain"}}))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_certificate_is_awaited_and_renewed() {
+    for key_type in ["ECDSAP256", "ECDSAP384", "ED25519"] {
+        let node = Node::with_identities();
+        let (volumes, pod) = (node.volumes(Vec::new()), wanting(key_type));
+        let files = async || {
+            let mounted = mount(&volumes, &pod).await.unwrap();
+            ["both", "key", "chain"].map(|file| read(&mounted, "v", file).unwrap())
+        };
+        for _ in 0..2 {
+            assert!(mount(&volumes, &pod).await.unwrap_err().to_string().contains("not issued yet"));
+        }
+        let spec = node.sign("Issued", "first");
+        assert_eq!([&spec["podUID"], &spec["nodeUID"], &spec["serviceAccountUID"]], ["uid-p", "node", "sa"]);
+        let [both, key, chain] = files().await;
+        assert_eq!((both, chain), (key.clone() + &certificate("first"), certificate("first")));
+        let ByteString(stub) = serde_json::from_value(spec["stubPKCS10Request"].clone()).unwrap();
+        let stub = CertificateSigningRequestParams::from_der(&stub.into()).unwrap();
+        assert_eq!(stub.public_key.der_bytes(), KeyPair::from_pem(&key).unwrap().der_bytes());
+        tokio::time::sleep(Duration::from_secs(3001)).await;
+        assert_eq!(files().await[1], key, "the old one serves until there is another");
+        node.sign("Issued", "second");
+        let [_, new_key, chain] = files().await;
+        assert!(new_key != key && chain == certificate("second"));
+        volumes.unmount("uid-p").await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_and_an_unsupported_key_type_are_named() {
+    let node = Node::with_identities();
+    let volumes = node.volumes(Vec::new());
+    let error = async |key_type| mount(&volumes, &wanting(key_type)).await.unwrap_err().to_string();
+    assert!(error("RSA4096").await.contains("keyType RSA4096 is not supported"));
+    error("ED25519").await;
+    node.sign("Denied", "");
+    for _ in 0..2 {
+        assert!(error("ED25519").await.contains("is Denied: reason=\"Because\""));
+    }
+    assert_eq!(node.api.all("podcertificaterequests").len(), 1);
+}
