@@ -47,6 +47,9 @@
 //! executable, and about as much is the connections used for bindings, [`Config::max_bindings`] at a time.
 //!
 //! # Differences from upstream
+//! The default profile has the features that Kubernetes v1.37 has on by default, whatever the API server's version. Those that
+//! need a field take no effect where the server drops it; storage capacity scoring, which v1.35 and v1.36 have off, does.
+//!
 //! Decisions, scores and messages were compared with kube-scheduler v1.35 on random clusters (`sim sched-peer`). These
 //! differences are intentional, or remain because they only arise in hand-crafted states:
 //! - A pod that references the same ResourceClaim twice is scheduled; upstream allocates devices twice, and its binding

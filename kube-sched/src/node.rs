@@ -25,6 +25,8 @@ pub struct NodeInfo {
     pub unschedulable: bool,
     /// Images present on it, under each of their names, with their size in bytes.
     pub images: BTreeMap<Arc<str>, i64>,
+    /// The features that its kubelet declares.
+    pub declared_features: Vec<Arc<str>>,
 }
 
 impl NodeInfo {
@@ -42,7 +44,9 @@ impl NodeInfo {
         let status = node.status.as_ref();
         let allocatable = status.and_then(|s| s.allocatable.as_ref()).map(Resources::parse).transpose()?;
         let images = status.and_then(|s| s.images.as_deref()).unwrap_or_default();
+        let declared = status.and_then(|s| s.declared_features.as_deref()).unwrap_or_default();
         Ok(Self {
+            declared_features: declared.iter().map(|feature| names.share(feature)).collect(),
             name: node.metadata.name.as_deref().unwrap_or_default().into(),
             labels: node.metadata.labels.clone().unwrap_or_default(),
             taints: spec.and_then(|s| s.taints.clone()).unwrap_or_default(),

@@ -150,6 +150,7 @@ impl PodInfo {
             Some(self.created).filter(|time| *time != Timestamp::UNIX_EPOCH).map(Time);
         metadata.deletion_timestamp = self.deleted.map(Time);
         metadata.annotations = self.annotations.as_deref().cloned();
+        metadata.annotations.iter_mut().for_each(|all| _ = all.remove(crate::workload::ANNOTATION));
         let mut spec = self.template.spec.clone();
         if let Some(node) = &self.node_name {
             spec.get_or_insert_default().node_name = Some(node.to_string());

@@ -1,14 +1,21 @@
 //! The Workload API of 1.35, which is alpha there and missing from the types of later versions.
 
+use k8s_openapi::api::core::v1::Pod;
+
 use crate::pod::PodInfo;
+
+/// Where a pod has the `spec.workloadRef` that its type lacks. The key is not valid, so no stored pod has it.
+pub(crate) const ANNOTATION: &str = "spec workloadRef";
 
 k8s_openapi::k8s_if_1_35! {
     pub use k8s_openapi::api::core::v1::WorkloadReference;
     pub use k8s_openapi::api::scheduling::v1alpha1::{PodGroupPolicy, Workload};
 
-    pub(crate) fn reference(pod: &PodInfo) -> Option<&WorkloadReference> {
-        pod.spec()?.workload_ref.as_ref()
+    pub(crate) fn reference(pod: &PodInfo) -> Option<WorkloadReference> {
+        pod.spec()?.workload_ref.clone()
     }
+
+    pub(crate) fn keep(_: &mut Pod, _: &str) {}
 }
 
 k8s_openapi::k8s_if_ge_1_36! {
@@ -52,7 +59,15 @@ k8s_openapi::k8s_if_ge_1_36! {
         pub(crate) min_count: i32,
     }
 
-    pub(crate) fn reference(_: &PodInfo) -> Option<&WorkloadReference> {
-        None
+    pub(crate) fn reference(pod: &PodInfo) -> Option<WorkloadReference> {
+        serde_json::from_str(pod.annotations.as_ref()?.get(ANNOTATION)?).ok()
+    }
+
+    /// Notes the reference that a pod has lost by being decoded from this text.
+    pub(crate) fn keep(pod: &mut Pod, text: &str) {
+        let whole = text.contains("\"workloadRef\"").then(|| serde_json::from_str::<serde_json::Value>(text).ok());
+        if let Some(reference) = whole.flatten().as_ref().and_then(|whole| whole.pointer("/spec/workloadRef")) {
+            pod.metadata.annotations.get_or_insert_default().insert(ANNOTATION.to_owned(), reference.to_string());
+        }
     }
 }

@@ -184,7 +184,8 @@ fn node(text: &str, shared: &mut Shared) -> Result<Seen, ReadError> {
 }
 
 fn pod(text: &str, shared: &mut Shared) -> Result<Seen, ReadError> {
-    let pod: Pod = POD.decode(text)?;
+    let mut pod: Pod = POD.decode(text)?;
+    crate::workload::keep(&mut pod, text);
     let (key, version) = identity(&pod.metadata);
     let info = PodInfo::parse_among(pod, &mut shared.templates)?;
     Ok(Seen { key, version, observed: Observed::Pod(Arc::new(info)) })

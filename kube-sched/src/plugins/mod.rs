@@ -3,6 +3,7 @@
 mod args;
 mod balanced;
 mod binder;
+mod declared_features;
 mod dynamic_resources;
 mod gang;
 mod gates;
@@ -31,6 +32,7 @@ use crate::framework::{EnabledPlugin, Plugin, PluginArgs, Registry};
 
 pub use balanced::NodeResourcesBalancedAllocation;
 pub use binder::DefaultBinder;
+pub use declared_features::NodeDeclaredFeatures;
 pub use dynamic_resources::{
     BuiltinSelectors, DeviceFeatures, DeviceSelector, DynamicResources, MAX_SELECTOR_COST,
     MAX_SELECTOR_LENGTH, SelectorCompiler,
@@ -64,16 +66,17 @@ const TABLE: &[(&str, i64, Make)] = &[
     (NodeResourcesFit::NAME, 1, || Arc::new(NodeResourcesFit::default())),
     ("VolumeRestrictions", 0, || Arc::new(VolumeRestrictions)),
     ("NodeVolumeLimits", 0, || Arc::new(NodeVolumeLimits)),
-    (VolumeBinding::NAME, 0, || Arc::new(VolumeBinding::default())),
+    (VolumeBinding::NAME, 1, || Arc::new(VolumeBinding::default())),
     ("VolumeZone", 0, || Arc::new(VolumeZone)),
     (PodTopologySpread::NAME, 2, || Arc::new(PodTopologySpread::default())),
     (InterPodAffinity::NAME, 2, || Arc::new(InterPodAffinity::default())),
     // An idle claim is given back rather than a pod evicted.
-    (DynamicResources::NAME, 0, || Arc::new(DynamicResources::default())),
+    (DynamicResources::NAME, 2, || Arc::new(DynamicResources::default())),
     (DefaultPreemption::NAME, 0, || Arc::new(DefaultPreemption::default())),
     (NodeResourcesBalancedAllocation::NAME, 1, || Arc::new(NodeResourcesBalancedAllocation::default())),
     ("ImageLocality", 1, || Arc::new(ImageLocality)),
     ("DefaultBinder", 0, || Arc::new(DefaultBinder)),
+    ("NodeDeclaredFeatures", 0, || Arc::new(NodeDeclaredFeatures)),
 ];
 
 /// The built-in plugins that are not part of the default profile.

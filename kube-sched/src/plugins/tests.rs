@@ -334,3 +334,26 @@ fn a_profile_may_add_node_affinity() {
     score.score(&ids, &mut scores);
     assert_eq!(scores, [0, 0, 1]);
 }
+
+#[test]
+fn a_pod_that_shrinks_keeps_its_room_until_the_node_says_so() {
+    let cpu = |amount: &str| json!({"requests": {"cpu": amount}});
+    let requested = |pod| crate::testing::pod("p", pod).requests.base.milli_cpu;
+    assert_eq!(requested(json!({"spec": {"resources": cpu("1")}, "status": {"resources": cpu("3")}})), 3000);
+    let init = |amount| json!([{"name": "i", "resources": cpu(amount)}]);
+    assert_eq!(
+        requested(
+            json!({"spec": {"initContainers": init("1")}, "status": {"initContainerStatuses": init("2")}})
+        ),
+        2000
+    );
+}
+
+#[test]
+fn the_images_of_volumes_count_for_locality() {
+    let pod = crate::testing::pod(
+        "p",
+        json!({"spec": {"volumes": [{"name": "v", "image": {"reference": "model"}}]}}),
+    );
+    assert_eq!(pod.template.images, ["model:latest".into()]);
+}

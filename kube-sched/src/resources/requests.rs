@@ -1,6 +1,9 @@
 //! What a pod asks of a node: containers, init containers, sidecars, pod-level requests, overhead and resizes in progress.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube_api_values::totals::{Need, Sum, is_shared};
 
 use super::Resources;
@@ -90,7 +93,7 @@ fn total(pod: &Pod, assumed: Assumed) -> Result<Resources, Error> {
     };
     let mut sum = containers(pod, spec, assumed)?;
     if let Some(requests) = spec.resources.as_ref().and_then(|r| r.requests.as_ref()) {
-        let level = Resources::parse(requests)?;
+        let level = pod_level_requests(pod, requests)?;
         for name in pod_level(spec) {
             *sum.slot(name) = level.get(name);
         }
@@ -101,6 +104,19 @@ fn total(pod: &Pod, assumed: Assumed) -> Result<Resources, Error> {
     Ok(sum)
 }
 
+/// While a resize is under way, the larger of what is desired, allocated and in effect.
+fn pod_level_requests(pod: &Pod, desired: &BTreeMap<String, Quantity>) -> Result<Resources, Error> {
+    let told =
+        pod.status.as_ref().and_then(|status| Some((status, status.resources.as_ref()?.requests.as_ref()?)));
+    let Some((status, actual)) = told else { return Resources::parse(desired) };
+    let mut requests = Resources::parse(actual)?;
+    for list in status.allocated_resources.iter().chain(Some(desired).filter(|_| !is_resize_infeasible(pod)))
+    {
+        requests.max(&Resources::parse(list)?);
+    }
+    Ok(requests)
+}
+
 fn containers(pod: &Pod, spec: &PodSpec, assumed: Assumed) -> Result<Resources, Error> {
     let status = pod.status.as_ref();
     let running = status.and_then(|s| s.container_statuses.as_deref()).unwrap_or_default();
@@ -108,10 +124,10 @@ fn containers(pod: &Pod, spec: &PodSpec, assumed: Assumed) -> Result<Resources, 
     let infeasible = is_resize_infeasible(pod);
     let mut sum = Sum::default();
     for container in spec.init_containers.iter().flatten() {
-        if container.restart_policy.as_deref() == Some("Always") {
-            sum.stays(&container_requests(container, running_init, infeasible, assumed)?);
-        } else {
-            sum.ends(container_requests(container, &[], false, assumed)?);
+        let requests = container_requests(container, running_init, infeasible, assumed)?;
+        match container.restart_policy.as_deref() {
+            Some("Always") => sum.stays(&requests),
+            _ => sum.ends(requests),
         }
     }
     for container in &spec.containers {

@@ -32,7 +32,7 @@ pub struct PodTemplate {
     pub spec: Option<PodSpec>,
     /// The host ports it wants.
     pub host_ports: Vec<HostPort>,
-    /// The images of its containers, with `:latest` added where there is no tag.
+    /// The images of its containers and image volumes, with `:latest` added where there is no tag.
     pub images: Vec<Arc<str>>,
     /// The pod's affinity terms and topology spread constraints, if any.
     pub terms: Option<PodTerms>,
@@ -168,10 +168,10 @@ fn host_ports(spec: &PodSpec) -> Vec<HostPort> {
 
 fn images(spec: &PodSpec) -> Vec<Arc<str>> {
     let containers = spec.init_containers.iter().flatten().chain(&spec.containers);
-    containers
-        .filter_map(|container| container.image.as_deref())
-        .map(|name| normalized_image(name).into())
-        .collect()
+    let volumes =
+        spec.volumes.iter().flatten().filter_map(|volume| volume.image.as_ref()?.reference.as_deref());
+    let names = containers.filter_map(|container| container.image.as_deref()).chain(volumes);
+    names.map(|name| normalized_image(name).into()).collect()
 }
 
 #[cfg(test)]

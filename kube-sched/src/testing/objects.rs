@@ -47,7 +47,9 @@ pub fn node(name: &str, extra: Value) -> NodeInfo {
 pub fn pod(name: &str, extra: Value) -> PodInfo {
     let mut pod = json!({"metadata": {"name": name, "namespace": "ns", "uid": name}, "spec": {"containers": [{"name": "c"}]}});
     merge(&mut pod, extra);
-    PodInfo::parse(parse::<Pod>(pod)).expect("the test's quantities are well-formed")
+    let (text, mut pod) = (pod.to_string(), parse::<Pod>(pod));
+    crate::workload::keep(&mut pod, &text);
+    PodInfo::parse(pod).expect("the test's quantities are well-formed")
 }
 
 /// The chosen node, or the failure message without its PostFilter part.

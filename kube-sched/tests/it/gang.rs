@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::scheduling::v1alpha1::Workload;
-use kube::Api;
-use kube::api::PostParams;
 use kube_sched::framework::Registry;
 use kube_sched::{Config, Settings};
-use serde_json::{from_value, json};
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, node_of, scheduled};
 
@@ -17,8 +14,20 @@ fn config() -> Config {
     Settings::from_yaml(document, &Registry::default()).expect("valid").scheduler
 }
 
+/// Not by way of a type: those after 1.35 have neither the kind nor the field.
+async fn post(cluster: &Cluster, path: &str, object: Value) {
+    let request = http::Request::post(path).header("content-type", "application/json");
+    cluster
+        .client
+        .request_text(request.body(object.to_string().into_bytes()).expect("valid"))
+        .await
+        .expect("created");
+}
+
 async fn member(cluster: &Cluster, name: &str) {
-    cluster.create_with(name, "2", json!({"workloadRef": {"name": "w", "podGroup": "gang"}})).await;
+    let containers = json!([{"name": "c", "image": "i", "resources": {"requests": {"cpu": "2"}}}]);
+    let spec = json!({"containers": containers, "workloadRef": {"name": "w", "podGroup": "gang"}});
+    post(cluster, "/api/v1/namespaces/default/pods", json!({"metadata": {"name": name}, "spec": spec})).await;
 }
 
 #[tokio::test]
@@ -28,11 +37,9 @@ async fn a_gang_is_bound_together_or_not_at_all() {
     let cluster = Cluster::start_with(config).await;
     cluster.ready_node("n1", "4").await;
     let groups = json!([{"name": "gang", "policy": {"gang": {"minCount": 3}}}]);
-    let workload: Workload =
-        from_value(json!({"metadata": {"name": "w"}, "spec": {"podGroups": groups}})).expect("valid");
+    let workload = json!({"metadata": {"name": "w"}, "spec": {"podGroups": groups}});
     member(&cluster, "a").await;
-    let workloads: Api<Workload> = Api::default_namespaced(cluster.client.clone());
-    workloads.create(&PostParams::default(), &workload).await.expect("created");
+    post(&cluster, "/apis/scheduling.k8s.io/v1alpha1/namespaces/default/workloads", workload).await;
     member(&cluster, "b").await;
     cluster.create_with("plain", "0", json!({})).await;
     cluster.until_bound("plain").await;

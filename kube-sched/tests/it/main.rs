@@ -8,7 +8,7 @@ mod day;
 mod devices;
 mod extenders;
 mod feeds;
-k8s_openapi::k8s_if_1_35! { mod gang; }
+mod gang;
 mod malformed;
 mod metrics;
 mod permit;

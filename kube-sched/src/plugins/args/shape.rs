@@ -2,19 +2,19 @@
 
 use std::fmt::Display;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::complaint::Complaints;
 
-/// A point of such a function. Upstream prints it with capitals.
-#[derive(Debug, Clone, Copy, Deserialize, Serialize)]
+/// A point of such a function.
+#[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(in crate::plugins) struct ShapePoint {
     /// Percent of what there is.
-    #[serde(default, rename(serialize = "Utilization"))]
+    #[serde(default)]
     pub(in crate::plugins) utilization: i64,
     /// From 0 to 10.
-    #[serde(default, rename(serialize = "Score"))]
+    #[serde(default)]
     pub(in crate::plugins) score: i64,
 }
 

@@ -172,9 +172,10 @@ fn volume_binding() {
         json!({"bindTimeoutSeconds": -1}),
         "bindTimeoutSeconds: Invalid value: -1: invalid BindTimeoutSeconds, should not be a negative value",
     );
+    check(json!({"shape": [{"utilization": 0, "score": 3}]}), "");
     check(
-        json!({"shape": [{"utilization": 0, "score": 3}]}),
-        "shape: Invalid value: [{\"Utilization\":0,\"Score\":3}]: unexpected field `shape`, remove it or turn on the feature gate StorageCapacityScoring",
+        json!({"shape": [{"utilization": 0, "score": 11}]}),
+        "shape[0].score: Invalid value: 11: not in valid range [0, 10]",
     );
 }
 

@@ -21,7 +21,7 @@ const DEFAULT_TIMEOUT: u64 = 10;
 /// The gates that may be given.
 const GATES: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
 
-/// Dynamic resource allocation (DRA) feature gates that are off by default in Kubernetes v1.35.
+/// Dynamic resource allocation (DRA) feature gates. [`DynamicResources::default`] has all of them on, as Kubernetes has since v1.36.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct DeviceFeatures {
     /// `DRADeviceTaints`: tainted devices are allocated only to requests that tolerate them. Default false: taints are
@@ -68,10 +68,10 @@ impl DynamicResources {
 }
 
 impl Default for DynamicResources {
-    /// As in Kubernetes v1.35: nothing is turned on that is off there.
+    /// All features are on. An API server that has one off drops its fields.
     fn default() -> Self {
         Self {
-            features: DeviceFeatures::default(),
+            features: DeviceFeatures { device_taints: true, partitionable_devices: true },
             budget: DEFAULT_TIMEOUT * COST_PER_SECOND,
             selectors: Arc::new(Selectors::new(Arc::new(BuiltinSelectors))),
         }

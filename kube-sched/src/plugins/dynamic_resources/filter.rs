@@ -21,7 +21,7 @@ pub(super) const UNAVAILABLE: &str = "resourceclaim not available on the node";
 pub(super) struct Claims<'a> {
     pub(super) all: Vec<&'a Arc<ResourceClaim>>,
     /// For those that have no devices yet, if there are any.
-    allocator: Option<Allocator<'a>>,
+    pub(super) allocator: Option<Allocator<'a>>,
 }
 
 impl<'a> Claims<'a> {

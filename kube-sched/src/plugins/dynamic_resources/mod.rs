@@ -11,6 +11,7 @@ mod hints;
 mod prepare;
 mod remedy;
 mod reserve;
+mod score;
 mod selector;
 
 #[cfg(test)]
@@ -27,7 +28,8 @@ use crate::framework::Plugin;
 use selector::Selectors;
 
 /// Dynamic resource allocation (DRA): filters for nodes with access to devices that satisfy the pod's ResourceClaims,
-/// and allocates and reserves the claims before the pod is bound.
+/// and allocates and reserves the claims before the pod is bound. Nodes that meet a request with an earlier one of its
+/// `firstAvailable` alternatives score higher.
 #[doc(alias = "DRA")]
 #[derive(Debug, Clone)]
 pub struct DynamicResources {
@@ -55,5 +57,5 @@ impl Plugin for DynamicResources {
         Self::NAME
     }
 
-    crate::takes_part!(PreEnqueue, PreFilter, Filter, PostFilter, Reserve, PreBind, QueueingHints);
+    crate::takes_part!(PreEnqueue, PreFilter, Filter, PostFilter, Score, Reserve, PreBind, QueueingHints);
 }

@@ -317,3 +317,22 @@ fn selectors_can_be_somebody_elses() {
     let plugin = plugin.with_selectors(Arc::new(Any));
     assert_eq!(plugin.reserve(&mut snapshot, &binding(&pod, "a")), Ok(()));
 }
+
+#[test]
+fn the_node_that_meets_the_earlier_alternative_wins() {
+    for order in [["a", "b"], ["b", "a"]] {
+        let alternatives = order.map(|place| {
+            let expression = format!("device.attributes['{DRIVER}'].place == '{place}'");
+            json!({"name": place, "deviceClassName": "gpu", "selectors": [{"cel": {"expression": expression}}]})
+        });
+        let mut snapshot = cluster();
+        upsert(
+            &mut snapshot,
+            claim(
+                "c",
+                json!({"spec": {"devices": {"requests": [{"name": "r", "firstAvailable": alternatives}]}}}),
+            ),
+        );
+        assert_eq!(outcome(&snapshot, &pod("p", &["c"])), order[0]);
+    }
+}

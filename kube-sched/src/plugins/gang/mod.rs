@@ -2,7 +2,7 @@
 //!
 //! Off by default as in Kubernetes v1.35, where the feature gates `GenericWorkload` and `GangScheduling` turn it on; here a profile
 //! that enables the plugin does. Upstream also tries members again at once that were refused before; here they wait until
-//! something happens that may help them.
+//! something happens that may help them. The PodGroups of later releases are not read.
 
 #[cfg(test)]
 mod tests;
@@ -11,7 +11,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::workload::{WorkloadReference, reference};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -20,6 +19,7 @@ use crate::framework::{
 };
 use crate::pod::PodInfo;
 use crate::snapshot::{GangKey, Gangs, GateView, Snapshot};
+use crate::workload::{WorkloadReference, reference};
 
 /// How long the first of a gang's pods waits on its node for the others, as upstream.
 const TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -79,13 +79,13 @@ fn no_group(reference: &WorkloadReference) -> String {
 impl PreEnqueue for GangScheduling {
     fn pre_enqueue(&self, pod: &PodInfo, view: &GateView) -> Result<(), Status> {
         let Some((reference, gang)) = reference(pod).zip(GangKey::of(pod)) else { return Ok(()) };
-        let wanted = min_count(view.gangs(), pod, reference).map_err(|missing| {
+        let wanted = min_count(view.gangs(), pod, &reference).map_err(|missing| {
             Status::unresolvable(match missing {
                 // The grammar is upstream's.
                 Missing::Workload => {
                     format!("waiting for pods's workload {:?} to appear in scheduling queue", reference.name)
                 }
-                Missing::Group => no_group(reference),
+                Missing::Group => no_group(&reference),
             })
         })?;
         if view.gangs().members(&gang).count() < wanted.unwrap_or_default() {
@@ -102,14 +102,14 @@ impl Permit for GangScheduling {
         let Some((reference, gang)) = reference(pod).zip(GangKey::of(pod)) else {
             return Ok(PermitDecision::Allow);
         };
-        let wanted = min_count(snapshot.gangs(), pod, reference).map_err(|missing| {
+        let wanted = min_count(snapshot.gangs(), pod, &reference).map_err(|missing| {
             let (namespace, name) = (pod.namespace(), &reference.name);
             Status::error(match missing {
                 Missing::Workload => {
                     let absent = format!("workload.scheduling.k8s.io {name:?} not found");
                     format!("failed to get workload {namespace}/{name}: {absent}")
                 }
-                Missing::Group => no_group(reference),
+                Missing::Group => no_group(&reference),
             })
         })?;
         let Some(wanted) = wanted else { return Ok(PermitDecision::Allow) };
@@ -133,7 +133,7 @@ impl QueueingHints for GangScheduling {
         let helps = match event {
             ClusterEvent::GangMemberArrived(other) => GangKey::of(other) == GangKey::of(pod),
             ClusterEvent::WorkloadChanged { key } => {
-                reference(pod).is_some_and(|reference| workload_key(pod, reference) == **key)
+                reference(pod).is_some_and(|reference| workload_key(pod, &reference) == **key)
             }
             ClusterEvent::Unknown => true,
             _ => false,

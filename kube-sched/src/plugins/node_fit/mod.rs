@@ -11,7 +11,7 @@ mod tests;
 
 use crate::framework::Plugin;
 
-pub(super) use strategy::{Measured, cpu_and_memory};
+pub(super) use strategy::{Measured, cpu_and_memory, interpolate};
 pub use strategy::{ResourceWeight, ScoringStrategy};
 
 /// Rejects nodes without enough free resources, and scores the others by how full they would be.

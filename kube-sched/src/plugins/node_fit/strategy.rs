@@ -75,7 +75,7 @@ impl ScoringStrategy {
 }
 
 /// The value of a broken line, stretched from [`MAX_SHAPE_SCORE`] to [`MAX_NODE_SCORE`].
-fn interpolate(shape: &[(i64, i64)], at: i64) -> i64 {
+pub(crate) fn interpolate(shape: &[(i64, i64)], at: i64) -> i64 {
     let stretch = |score: i64| score * (MAX_NODE_SCORE / MAX_SHAPE_SCORE);
     let Some(next) = shape.iter().position(|(percent, _)| at <= *percent) else {
         return shape.last().map_or(0, |(_, score)| stretch(*score));

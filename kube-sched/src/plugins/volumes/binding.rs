@@ -12,7 +12,7 @@ use crate::framework::{
     Binding, ClusterEvent, Code, Cycle, EventKind, Feasible, Filter, Hint, NodeFilter, Plugin, PluginArgs,
     PreFilter, QueueingHints, Reason, Reasons, Reserve, Status,
 };
-use crate::plugins::args::{ShapePoint, accept, decode};
+use crate::plugins::args::{ShapePoint, accept, check_shape, decode};
 use crate::pod::PodInfo;
 use crate::snapshot::{Claim, NodeView, Snapshot, Storage, VolumePlan};
 
@@ -22,16 +22,19 @@ const NO_SPACE: &str = "node(s) did not have enough free storage";
 const NO_VOLUME: &str = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
 
 /// Filters for nodes that can access the volumes of the pod's PVCs. A PVC with a `WaitForFirstConsumer` StorageClass is
-/// bound to a PV that suits the node, or has one provisioned, before the pod is bound.
+/// bound to a PV that suits the node, or has one provisioned, before the pod is bound. Nodes are scored by how much of
+/// their storage such PVCs would take.
 #[derive(Debug, Clone)]
 pub struct VolumeBinding {
     pub(super) timeout: Duration,
+    /// From percent of utilization to a score of 0 to 10.
+    pub(super) shape: Vec<(i64, i64)>,
 }
 
 impl Default for VolumeBinding {
-    /// Waits ten minutes for volumes, as upstream.
+    /// Waits ten minutes for volumes, and prefers the node with the most room, as upstream.
     fn default() -> Self {
-        Self { timeout: Duration::from_secs(600) }
+        Self { timeout: Duration::from_secs(600), shape: vec![(0, 10), (100, 0)] }
     }
 }
 
@@ -39,8 +42,7 @@ impl VolumeBinding {
     /// The name in profiles.
     pub const NAME: &str = "VolumeBinding";
 
-    /// Parses `VolumeBindingArgs`: `bindTimeoutSeconds`. Shapes for capacity scoring are rejected, as upstream does
-    /// without their feature gate.
+    /// Parses `VolumeBindingArgs`: `bindTimeoutSeconds`, and the `shape` of capacity scoring.
     ///
     /// # Errors
     /// [`Error::PluginArgs`] when the arguments are not valid.
@@ -53,15 +55,19 @@ impl VolumeBinding {
             let reason = "invalid BindTimeoutSeconds, should not be a negative value";
             complaints.invalid("bindTimeoutSeconds", seconds, reason);
         }
-        if let Some(shape) = shape {
-            let value = serde_json::to_string(&shape).unwrap_or_default();
-            let reason =
-                "unexpected field `shape`, remove it or turn on the feature gate StorageCapacityScoring";
-            complaints.invalid("shape", value, reason);
+        let shape = shape.filter(|shape| !shape.is_empty());
+        if let Some(shape) = &shape {
+            check_shape("shape", shape, &mut complaints);
         }
         accept(Self::NAME, complaints)?;
-        let timeout = bind_timeout_seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs()));
-        Ok(timeout.map_or_else(Self::default, |timeout| Self { timeout }))
+        let usual = Self::default();
+        Ok(Self {
+            timeout: bind_timeout_seconds
+                .map_or(usual.timeout, |seconds| Duration::from_secs(seconds.unsigned_abs())),
+            shape: shape.map_or(usual.shape, |shape| {
+                shape.iter().map(|point| (point.utilization, point.score)).collect()
+            }),
+        })
     }
 }
 
@@ -77,7 +83,7 @@ impl Plugin for VolumeBinding {
         Self::NAME
     }
 
-    crate::takes_part!(PreFilter, Filter, Reserve, PreBind, QueueingHints);
+    crate::takes_part!(PreFilter, Filter, Score, Reserve, PreBind, QueueingHints);
 }
 
 impl PreFilter for VolumeBinding {
@@ -123,7 +129,7 @@ fn usable(storage: &Storage, pod: &PodInfo, used: &Use) -> Result<(), String> {
 }
 
 /// A pod's claims as they are judged on each node.
-struct Claims<'a> {
+pub(super) struct Claims<'a> {
     storage: &'a Storage,
     bound: Vec<&'a Claim>,
     /// Smallest first, so that each gets the smallest volume that suits it.
@@ -131,7 +137,7 @@ struct Claims<'a> {
 }
 
 impl<'a> Claims<'a> {
-    fn of(snapshot: &'a Snapshot, pod: &PodInfo) -> Option<Self> {
+    pub(super) fn of(snapshot: &'a Snapshot, pod: &PodInfo) -> Option<Self> {
         let (bound, mut unbound): (Vec<_>, Vec<_>) =
             super::claims(snapshot, pod).partition(|claim| claim.is_bound());
         unbound.sort_by_key(|claim| claim.size);
@@ -139,8 +145,12 @@ impl<'a> Claims<'a> {
         any.then_some(Self { storage: snapshot.storage(), bound, unbound })
     }
 
+    pub(super) fn has_unbound(&self) -> bool {
+        !self.unbound.is_empty()
+    }
+
     /// What would have to be done on a node, or why that is impossible.
-    fn plan(&self, node: NodeView<'_>) -> Result<VolumePlan, Status> {
+    pub(super) fn plan(&self, node: NodeView<'_>) -> Result<VolumePlan, Status> {
         let (elsewhere, plan) = (self.bound_elsewhere(node), self.match_unbound(node));
         let reasons = elsewhere.into_iter().chain(plan.as_ref().err().copied()).map(Reason::from);
         match Reasons::new(reasons) {

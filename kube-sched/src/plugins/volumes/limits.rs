@@ -1,5 +1,7 @@
 //! A node can have so many volumes of a driver attached, and no more.
 
+use k8s_openapi::api::storage::v1::CSIDriver;
+
 use super::{storage_hint, uses};
 use crate::framework::{
     ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Status,
@@ -9,7 +11,8 @@ use crate::snapshot::{NodeView, Snapshot, Storage};
 
 const EXCEEDED: &str = "node(s) exceed max volume count";
 
-/// Rejects nodes on which a CSI driver has reached the volume attach limit in their `CSINode`.
+/// Rejects nodes on which a CSI driver has reached the volume attach limit in their `CSINode`, or is missing though its
+/// `CSIDriver` says `preventPodSchedulingIfMissing`.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeVolumeLimits;
 
@@ -41,6 +44,18 @@ fn attachments(storage: &Storage, pod: &PodInfo) -> Vec<Attachment> {
     attachments
 }
 
+k8s_openapi::k8s_if_1_35! {
+    fn is_required(_: &CSIDriver) -> bool {
+        false
+    }
+}
+
+k8s_openapi::k8s_if_ge_1_36! {
+    fn is_required(driver: &CSIDriver) -> bool {
+        driver.spec.prevent_pod_scheduling_if_missing == Some(true)
+    }
+}
+
 struct Limits<'a> {
     snapshot: &'a Snapshot,
     wanted: Vec<Attachment>,
@@ -59,6 +74,13 @@ impl NodeFilter for Limits<'_> {
         let storage = self.snapshot.storage();
         let drivers =
             storage.csi_node(node.name()).map(|csi| csi.spec.drivers.as_slice()).unwrap_or_default();
+        let is_missing = |name: &str| {
+            storage.csi_driver(name).is_some_and(is_required)
+                && drivers.iter().all(|driver| driver.name != name)
+        };
+        if let Some((driver, _)) = self.wanted.iter().find(|(driver, _)| is_missing(driver)) {
+            return Err(Status::unschedulable(format!("{driver} CSI driver is not installed on the node")));
+        }
         let limits: Vec<_> = drivers
             .iter()
             .filter_map(|driver| Some((driver.name.as_str(), driver.allocatable.as_ref()?.count?)))

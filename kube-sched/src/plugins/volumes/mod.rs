@@ -6,6 +6,7 @@ mod limits;
 mod matching;
 mod prepare;
 mod restrictions;
+mod score;
 mod zone;
 
 #[cfg(test)]

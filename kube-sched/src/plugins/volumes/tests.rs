@@ -353,3 +353,42 @@ fn a_snapshot_without_storage_objects_knows_no_claims() {
     assert!(Storage::default().claim("ns/data").is_none());
     assert_eq!(outcome(&cluster(), &pod("p", &[])).len(), 1);
 }
+
+#[test]
+fn the_node_with_more_room_is_preferred() {
+    let chosen = |snapshot: &Snapshot, seed| {
+        testing::outcome(&schedule(
+            snapshot,
+            &pod("p", &["c"]),
+            &Profile::default(),
+            &mut Rng::with_seed(seed),
+        ))
+    };
+    for (large, small) in [("a", "b"), ("b", "a")] {
+        let (mut existing, mut made) = (cluster(), cluster());
+        existing.storage_mut().upsert_claim(parse(claim("c", "later", "1Gi", json!({}))));
+        made.storage_mut().upsert_claim(parse(claim("c", "made", "1Gi", json!({}))));
+        for (node, size) in [(large, "10Gi"), (small, "2Gi")] {
+            existing.storage_mut().upsert_volume(parse(volume(node, "later", size, node, json!({}))));
+            made.storage_mut()
+                .upsert_capacity(parse(json!({"metadata": {"name": node}, "storageClassName": "made",
+                "capacity": size, "nodeTopology": {"matchLabels": {"kubernetes.io/hostname": node}}})));
+        }
+        assert!((0..4).all(|seed| chosen(&existing, seed) == large && chosen(&made, seed) == large));
+    }
+}
+
+k8s_openapi::k8s_if_ge_1_36! {
+    #[test]
+    fn a_driver_may_keep_pods_from_nodes_that_lack_it() {
+        let (mut snapshot, pod) = (cluster(), pod("p", &["c"]));
+        let decide = |snapshot: &Snapshot| testing::outcome(&schedule(snapshot, &pod, &Profile::default(), &mut Rng::with_seed(1)));
+        let storage = snapshot.storage_mut();
+        storage.upsert_claim(parse(claim("c", "made", "1Gi", json!({}))));
+        storage.upsert_csi_driver(parse(json!({"metadata": {"name": "csi"}, "spec": {"preventPodSchedulingIfMissing": true}})));
+        assert_eq!(decide(&snapshot), "0/2 nodes are available: 2 csi CSI driver is not installed on the node.");
+        let drivers = json!([{"name": "csi", "nodeID": "b"}]);
+        snapshot.storage_mut().upsert_csi_node(parse(json!({"metadata": {"name": "b"}, "spec": {"drivers": drivers}})));
+        assert_eq!(decide(&snapshot), "b");
+    }
+}

@@ -77,6 +77,18 @@ impl<'a> Allocator<'a> {
         self.search(node)?.map(|search| search.results()).transpose()
     }
 
+    /// Whether a request has several.
+    pub(super) fn has_alternatives(&self) -> bool {
+        self.claims.iter().flat_map(|claim| &claim.requests).any(|request| request.alternatives.len() > 1)
+    }
+
+    /// Eight points for each prioritized list that the node meets with its first alternative, down to one for the eighth and last.
+    pub(super) fn preference(&mut self, node: &NodeInfo) -> i64 {
+        let Ok(Some(search)) = self.search(node) else { return 0 };
+        let selected = search.selected().filter(|(alternative, _)| alternative.sub.is_some());
+        selected.map(|(_, place)| i64::try_from(8_usize.saturating_sub(place)).unwrap_or(0)).sum()
+    }
+
     /// A search that has found devices.
     fn search(&mut self, node: &NodeInfo) -> Result<Option<Search<'_, 'a>>, Failure> {
         let mut search = Search::new(self.devices, &self.claims, self.features, node, &mut self.budget);

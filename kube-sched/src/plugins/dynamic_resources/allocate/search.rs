@@ -122,6 +122,13 @@ impl<'s, 'a> Search<'s, 'a> {
         faulty.then(|| "invalid resource pools were encountered".to_owned())
     }
 
+    /// The alternative that meets each request, with its place among the request's.
+    pub(super) fn selected(&self) -> impl Iterator<Item = (&Alternative<'a>, usize)> {
+        let requests =
+            self.claims.iter().flat_map(|claim| &claim.requests).zip(self.selected.iter().flatten());
+        requests.filter_map(|(request, place)| Some((request.alternatives.get(*place)?, *place)))
+    }
+
     /// The allocations that were found.
     pub(super) fn results(&self) -> Result<Vec<AllocationResult>, Failure> {
         let claims = self.claims.iter().zip(&self.chosen).zip(&self.selected);
