@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm, Taint, Toleration};
+use k8s_openapi::api::core::v1::{
+    NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Taint, Toleration,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 /// Whether `toleration` tolerates `taint`.
@@ -50,6 +52,17 @@ pub fn labels_match(selector: Option<&LabelSelector>, labels: Option<&BTreeMap<S
                     value(&r.key),
                 )
         })
+}
+
+/// Selects the node of this name.
+pub(crate) fn only_node(node: &str) -> NodeSelector {
+    let name = NodeSelectorRequirement {
+        key: "metadata.name".to_owned(),
+        operator: "In".to_owned(),
+        values: Some(vec![node.to_owned()]),
+    };
+    let term = NodeSelectorTerm { match_expressions: None, match_fields: Some(vec![name]) };
+    NodeSelector { node_selector_terms: vec![term] }
 }
 
 #[cfg(test)]

@@ -38,6 +38,7 @@ k8s_openapi::k8s_if_ge_1_36! {
     #[derive(Debug, Clone, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
     pub(crate) struct WorkloadSpec {
+        #[serde(default)]
         pub(crate) pod_groups: Vec<PodGroup>,
     }
 

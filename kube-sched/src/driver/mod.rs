@@ -10,6 +10,7 @@ mod outbox;
 mod reflector;
 mod report;
 mod run;
+mod slices;
 mod timer;
 mod waiting;
 mod watched;

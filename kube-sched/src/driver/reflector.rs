@@ -1,20 +1,25 @@
 //! Tells the scheduling loop what happens to the objects of one kind, those among it that vanished while nobody looked.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use futures::StreamExt;
 use kube::Client;
 use kube_ctrl_informer::{Event, Key, Source};
 use tokio::sync::mpsc;
 
-use super::watched::{Observed, Row, Seen};
+use super::watched::{Kind, Observed, Row, Seen};
 use crate::shared::Shared;
+
+/// When a server is asked again that does not have a kind, and one that has not answered.
+const REDISCOVERY: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(1)];
 
 /// Tells what happens to the objects of one kind.
 ///
 /// One that cannot be read stays as it was last: a pod takes up its room whether or not anybody can read it. One that never could be read
 /// is not there.
 pub(super) struct Reflector {
+    client: Client,
     source: Source,
     row: &'static Row,
     changes: mpsc::Sender<Observed>,
@@ -31,18 +36,40 @@ struct Unheard;
 impl Reflector {
     /// The seed spreads the retries of many clients.
     pub(super) fn new(client: Client, row: &'static Row, changes: mpsc::Sender<Observed>, seed: u64) -> Self {
-        let source = Source::new(client, row.path, seed);
-        Self { source, row, changes, known: HashSet::new(), listed: None }
+        let source = Source::new(client.clone(), row.path, seed);
+        Self { client, source, row, changes, known: HashSet::new(), listed: None }
     }
 
     /// Runs until nobody listens any more.
     pub(super) async fn run(mut self) {
+        if self.row.kind == Kind::TaintRule && self.until_served().await.is_err() {
+            return;
+        }
         let (row, mut shared) = (self.row, Shared::default());
         let mut events = self.source.clone().events_from_text(move |text| (row.read)(text, &mut shared));
         while let Some(event) = events.next().await {
             if self.take(event).await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// The scheduler's role has a kind only from the release on that serves it. An older server refuses a list, which would keep the
+    /// scheduler from starting; its discovery answers everybody.
+    async fn until_served(&self) -> Result<(), Unheard> {
+        let (group, plural) = self.row.path.trim_start_matches("/apis/").rsplit_once('/').unwrap_or_default();
+        loop {
+            match self.client.list_api_group_resources(group).await {
+                Ok(list) if list.resources.iter().any(|kind| kind.name == plural) => return Ok(()),
+                Ok(_) | Err(kube::Error::SerdeError(_)) => {}
+                Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {}
+                Err(_) => {
+                    tokio::time::sleep(REDISCOVERY[1]).await;
+                    continue;
+                }
+            }
+            self.send(Observed::Synced(self.row.kind)).await?;
+            tokio::time::sleep(REDISCOVERY[0]).await;
         }
     }
 

@@ -15,10 +15,13 @@ use tokio_util::sync::CancellationToken;
 use super::bind::{Binder, Failure};
 use super::consult::{Consultation, NodeTexts, failed};
 use super::core::{Command, Core, Placement, Refusal};
+use super::feeds;
 use super::outbox::{Duty, Nomination, Outbox};
 use super::report::{ClientHandle, Report, Reporter};
+use super::slices::Slices;
 use super::waiting::WaitingPods;
-use super::watched::{Kind, Observed, ROWS, Watches};
+use super::watched::{Kind, ObjectChange, Observed, ROWS, Watches};
+use crate::Clock;
 use crate::extender::Extender;
 use crate::framework::{Binding, Profile};
 use crate::metrics::{Attempt, Call, Metrics};
@@ -118,6 +121,8 @@ struct Loop<'a> {
     /// The nodes' objects, if an extender needs them.
     nodes: NodeTexts,
     keeps_nodes: bool,
+    slices: Slices,
+    clock: Clock,
     ready: &'a watch::Sender<bool>,
     /// The kinds that have not been listed yet.
     unsynced: Vec<Kind>,
@@ -143,6 +148,8 @@ impl<'a> Loop<'a> {
                 .extenders
                 .iter()
                 .any(|extender| !extender.config().node_cache_capable),
+            slices: Slices::default(),
+            clock: scheduler.config.clock,
             ready: &scheduler.ready,
             unsynced: ROWS.iter().map(|row| row.kind).collect(),
         }
@@ -231,9 +238,23 @@ impl<'a> Loop<'a> {
                 self.outbox.withdraw(&key);
                 self.core.pod_deleted(&key, now);
             }
+            Observed::Slice(name, slice) => {
+                self.slices.set_slice(&name, slice.map(|slice| *slice));
+                self.slice_changed(name, now);
+            }
+            Observed::TaintRule(name, rule) => {
+                for slice in self.slices.set_rule(&name, rule.map(|rule| *rule)) {
+                    self.slice_changed(slice, now);
+                }
+            }
             Observed::Object(change) => self.core.object_changed(change, now),
             Observed::Synced(kind) => self.synced(kind),
         }
+    }
+
+    fn slice_changed(&mut self, name: String, now: Instant) {
+        let slice = self.slices.tainted(&name);
+        self.core.object_changed(ObjectChange::new(name, slice, feeds::device_slice), now);
     }
 
     fn synced(&mut self, kind: Kind) {
@@ -280,12 +301,13 @@ impl<'a> Loop<'a> {
 
     fn bind(&mut self, placement: Placement, started: Instant) {
         let Placement { queued, node, profile, volumes, devices, waiter } = placement;
+        let devices = devices.map(|plan| self.slices.complete(&plan, &node, self.clock));
         self.outbox.withdraw_condition(&queued.pod.key);
         let (client, outbox) = (self.client.clone(), Arc::clone(&self.outbox));
         let (metrics, extenders) = (self.metrics.clone(), Arc::clone(&self.extenders));
         self.bindings.spawn(async move {
             outbox.settled(&queued.pod.key).await;
-            let (volumes, devices) = (volumes.as_deref(), devices.as_deref());
+            let (volumes, devices) = (volumes.as_deref(), devices.as_ref());
             let binding = Binding { pod: &queued.pod, node: &node, volumes, devices };
             let binder =
                 Binder { client: &client, profile: &profile, metrics: &metrics, extenders: &extenders };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use fastrand::Rng;
 use k8s_openapi::Metadata;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::resource::v1::ResourceSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
 use kube_ctrl_informer::Sieve::{self, Mentioning, Nothing, Within};
@@ -17,6 +18,7 @@ use tokio::task::JoinSet;
 
 use super::feeds;
 use super::reflector::Reflector;
+use super::slices::TaintRule;
 use crate::framework::ClusterEvent;
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
@@ -52,6 +54,7 @@ pub(super) enum Kind {
     DeviceClaim,
     DeviceClass,
     DeviceSlice,
+    TaintRule,
     Workload,
     Namespace,
     Budget,
@@ -82,9 +85,21 @@ macro_rules! rows {
             $(Row {
                 kind: Kind::$kind,
                 path: $path,
-                read: |text, _| object(text, $take_in),
+                read: |text, _| seen(text, |key, object| changed(key, Some(object), $take_in)),
                 forget: |key| changed(key, None, $take_in),
-            }),+
+            },)+
+            Row {
+                kind: Kind::DeviceSlice,
+                path: "/apis/resource.k8s.io/v1/resourceslices",
+                read: |text, _| seen(text, |key, slice| Observed::Slice(key, Some(Box::new(slice)))),
+                forget: |key| Observed::Slice(key, None),
+            },
+            Row {
+                kind: Kind::TaintRule,
+                path: "/apis/resource.k8s.io/v1/devicetaintrules",
+                read: |text, _| seen(text, |key, rule| Observed::TaintRule(key, Some(Box::new(rule)))),
+                forget: |key| Observed::TaintRule(key, None),
+            },
         ];
     };
 }
@@ -98,7 +113,6 @@ rows! {
     Capacity "/apis/storage.k8s.io/v1/csistoragecapacities" feeds::capacity,
     DeviceClaim "/apis/resource.k8s.io/v1/resourceclaims" feeds::device_claim,
     DeviceClass "/apis/resource.k8s.io/v1/deviceclasses" feeds::device_class,
-    DeviceSlice "/apis/resource.k8s.io/v1/resourceslices" feeds::device_slice,
     Workload "/apis/scheduling.k8s.io/v1alpha1/workloads" feeds::workload,
     Namespace "/api/v1/namespaces" feeds::namespace,
     Budget "/apis/policy/v1/poddisruptionbudgets" feeds::budget,
@@ -116,6 +130,8 @@ pub(super) enum Observed {
     NodeGone(String),
     Pod(Arc<PodInfo>),
     PodGone(String),
+    Slice(String, Option<Box<ResourceSlice>>),
+    TaintRule(String, Option<Box<TaintRule>>),
     Object(ObjectChange),
     /// The kind has been listed.
     Synced(Kind),
@@ -130,6 +146,10 @@ pub(super) struct ObjectChange(Box<Change>);
 type Change = dyn FnOnce(&mut Snapshot) -> Option<ClusterEvent> + Send;
 
 impl ObjectChange {
+    pub(super) fn new<K: Send + 'static>(key: String, object: Option<K>, take_in: TakeIn<K>) -> Self {
+        Self(Box::new(move |snapshot| take_in(snapshot, &key, object)))
+    }
+
     /// Makes the change and says what it is for waiting pods, if any of them could be helped by it.
     pub(super) fn apply(self, snapshot: &mut Snapshot) -> Option<ClusterEvent> {
         (self.0)(snapshot)
@@ -137,7 +157,7 @@ impl ObjectChange {
 }
 
 fn changed<K: Send + 'static>(key: String, object: Option<K>, take_in: TakeIn<K>) -> Observed {
-    Observed::Object(ObjectChange(Box::new(move |snapshot| take_in(snapshot, &key, object))))
+    Observed::Object(ObjectChange::new(key, object, take_in))
 }
 
 impl Debug for ObjectChange {
@@ -191,13 +211,13 @@ fn pod(text: &str, shared: &mut Shared) -> Result<Seen, ReadError> {
     Ok(Seen { key, version, observed: Observed::Pod(Arc::new(info)) })
 }
 
-fn object<K>(text: &str, take_in: TakeIn<K>) -> Result<Seen, ReadError>
+fn seen<K>(text: &str, observed: fn(String, K) -> Observed) -> Result<Seen, ReadError>
 where
-    K: Described + DeserializeOwned + Send + 'static,
+    K: Described + DeserializeOwned,
 {
     let mut object: K = ANY.decode(text)?;
     let (key, version) = identity(object.described());
-    let observed = changed(key.clone(), Some(object), take_in);
+    let observed = observed(key.clone(), object);
     Ok(Seen { key, version, observed })
 }
 

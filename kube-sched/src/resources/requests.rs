@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn sidecars_are_resized_like_containers_and_init_containers_not_at_all() {
+    fn sidecars_and_init_containers_are_resized_like_containers() {
         let status = |name: &str| {
             serde_json::json!({"name": name, "image": "", "imageID": "", "ready": true, "restartCount": 0,
                 "resources": {"requests": {"cpu": "5"}}})
@@ -274,7 +274,7 @@ mod tests {
             .unwrap()
         };
         assert_eq!(effective_requests(&pod("Always")).unwrap().base.milli_cpu, 6000);
-        assert_eq!(effective_requests(&pod("Never")).unwrap().base.milli_cpu, 1000);
+        assert_eq!(effective_requests(&pod("Never")).unwrap().base.milli_cpu, 5000);
     }
 
     #[test]

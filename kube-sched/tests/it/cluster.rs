@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Event, Node, Pod, PodCondition, ServiceAccount}
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::wait::await_condition;
 use kube::{Api, Client};
-use kube_api::{ApiServer, User};
+use kube_api::{ApiServer, Level, User};
 use kube_sched::{Config, Scheduler};
 use kube_store::MemoryStore;
 use serde_json::{Value, from_value, json};
@@ -28,10 +28,18 @@ impl Cluster {
     }
 
     pub(crate) async fn start_with(scheduler: Config) -> Self {
+        Self::start_at(Level::V1_35, scheduler).await
+    }
+
+    pub(crate) async fn start_at(level: Level, scheduler: Config) -> Self {
         let config =
             kube_api::Config { advertise_address: [192, 0, 2, 1].into(), ..kube_api::Config::default() };
-        let server =
-            ApiServer::builder(Arc::new(MemoryStore::new())).config(config).build().await.expect("a server");
+        let server = ApiServer::builder(Arc::new(MemoryStore::new()))
+            .config(config)
+            .level(level)
+            .build()
+            .await
+            .expect("a server");
         let client = Client::new(server.as_user(User::admin()), "default");
         let account = from_value::<ServiceAccount>(json!({"metadata": {"name": "default"}})).expect("valid");
         let accounts = Api::default_namespaced(client.clone());

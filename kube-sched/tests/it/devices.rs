@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::resource::v1::{DeviceClass, ResourceClaim, ResourceSlice};
 use kube::Api;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::runtime::wait::await_condition;
 use serde_json::{Value, from_value, json};
 
@@ -147,5 +147,57 @@ async fn a_device_on_a_node_that_takes_no_pods_is_given_back() {
     assert_eq!(node_of(&cluster.until_bound("p").await), Some("n2"));
     let claim = cluster.until_claim("c", |claim| users(claim) == ["p"]).await;
     assert_eq!(claim["status"]["allocation"]["devices"]["results"][0]["pool"], "n2");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_rule_keeps_a_device_from_pods_until_it_is_deleted() {
+    let cluster = Cluster::start_at(kube_api::Level::V1_37, kube_sched::Config::default()).await;
+    let kind = kube::core::GroupVersionKind::gvk("resource.k8s.io", "v1", "DeviceTaintRule");
+    let rules: Api<DynamicObject> = Api::all_with(cluster.client.clone(), &ApiResource::from_gvk(&kind));
+    let rule = json!({"metadata": {"name": "r"},
+        "spec": {"deviceSelector": {"pool": "n"}, "taint": {"key": "broken", "effect": "NoSchedule"}}});
+    rules.create(&PostParams::default(), &from_value(rule).expect("valid")).await.expect("created");
+    cluster.ready_node("n", "4").await;
+    cluster.devices(&["n"]).await;
+    // Once this one is bound the scheduler has had time to see the device.
+    cluster.create_with("plain", "100m", json!({})).await;
+    cluster.until_bound("plain").await;
+    cluster.device_claim("c").await;
+    cluster.create_with_device("p", "c").await;
+    cluster.until("p", |pod| waits(pod, "cannot allocate all claims")).await;
+    rules.delete("r", &DeleteParams::default()).await.expect("deleted");
+    cluster.until_bound("p").await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_pod_is_bound_when_its_device_is_attached_and_tries_again_if_that_fails() {
+    let cluster = Cluster::start_at(kube_api::Level::V1_37, kube_sched::Config::default()).await;
+    cluster.ready_node("n", "4").await;
+    cluster.devices(&[]).await;
+    let device = json!({"name": "d", "capacity": {"memory": {"value": "40Gi"}}, "bindsToNode": true,
+        "bindingConditions": ["Attached"], "bindingFailureConditions": ["Failed"]});
+    let slice = json!({"metadata": {"name": "s"}, "spec": {"driver": DRIVER, "allNodes": true,
+        "pool": {"name": "p", "generation": 1, "resourceSliceCount": 1}, "devices": [device]}});
+    let slice: ResourceSlice = from_value(slice).expect("valid");
+    Api::all(cluster.client.clone()).create(&PostParams::default(), &slice).await.expect("created");
+    cluster.device_claim("c").await;
+    cluster.create_with_device("p", "c").await;
+    for condition in ["Failed", "Attached"] {
+        let claim = cluster
+            .until_claim("c", |claim| users(claim) == ["p"] && claim["status"]["devices"].is_null())
+            .await;
+        let allocation = &claim["status"]["allocation"];
+        assert_eq!(allocation["devices"]["results"][0]["bindingConditions"], json!(["Attached"]));
+        assert_eq!(
+            allocation["nodeSelector"]["nodeSelectorTerms"][0]["matchFields"][0]["values"],
+            json!(["n"])
+        );
+        assert_eq!(node_of(&cluster.pods().get("p").await.expect("it is there")), None);
+        let conditions = json!([{"type": condition, "status": "True", "reason": "R", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
+        cluster.set_claim_status("c", json!({"devices": [{"driver": DRIVER, "pool": "p", "device": "d", "conditions": conditions}]})).await;
+    }
+    cluster.until_bound("p").await;
     cluster.stop().await;
 }

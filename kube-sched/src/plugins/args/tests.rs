@@ -183,6 +183,10 @@ fn volume_binding() {
 fn dynamic_resources() {
     let check = |args, expected| check("DynamicResources", args, expected);
     check(json!({"filterTimeout": "0s"}), "");
+    check(
+        json!({"bindingTimeout": "0s"}),
+        "bindingTimeout: Invalid value: \"0s\": must be at least 1 second",
+    );
     check(json!({"filterTimeout": "1m30s", "featureGates": {"DRADeviceTaints": true}}), "");
     check(
         json!({"filterTimeout": "-90s"}),

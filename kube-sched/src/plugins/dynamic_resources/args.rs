@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::SignedDuration;
 use serde::Deserialize;
@@ -36,17 +37,18 @@ pub struct DeviceFeatures {
 #[serde(rename_all = "camelCase", default)]
 struct Args {
     filter_timeout: Option<SignedDuration>,
+    binding_timeout: Option<SignedDuration>,
     feature_gates: BTreeMap<String, bool>,
 }
 
 impl DynamicResources {
-    /// Parses `DynamicResourcesArgs`: `filterTimeout` (zero for none), and `featureGates` as in [`DeviceFeatures`],
-    /// which upstream takes from the command line.
+    /// Parses `DynamicResourcesArgs`: `filterTimeout` (zero for none), `bindingTimeout` (default ten minutes), and
+    /// `featureGates` as in [`DeviceFeatures`], which upstream takes from the command line.
     ///
     /// # Errors
     /// [`Error::PluginArgs`] for unknown fields or feature gates, and for negative durations.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
-        let args: Args = decode(Self::NAME, args, &["filterTimeout", "featureGates"])?;
+        let args: Args = decode(Self::NAME, args, &["filterTimeout", "bindingTimeout", "featureGates"])?;
         let (mut plugin, mut complaints) = (Self::default(), Complaints::default());
         if let Some(timeout) = args.filter_timeout {
             let text = format!("{:?}", go_duration(timeout));
@@ -54,6 +56,11 @@ impl DynamicResources {
             let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
             plugin.budget =
                 if millis == 0 { u64::MAX } else { millis.saturating_mul(COST_PER_SECOND / 1000) };
+        }
+        if let Some(timeout) = args.binding_timeout {
+            let text = format!("{:?}", go_duration(timeout));
+            complaints.invalid_if(timeout.as_secs() < 1, "bindingTimeout", text, "must be at least 1 second");
+            plugin.binding_timeout = timeout.unsigned_abs().min(Duration::from_secs(u32::MAX.into()));
         }
         for (gate, on) in &args.feature_gates {
             match gate.as_str() {
@@ -73,6 +80,7 @@ impl Default for DynamicResources {
         Self {
             features: DeviceFeatures { device_taints: true, partitionable_devices: true },
             budget: DEFAULT_TIMEOUT * COST_PER_SECOND,
+            binding_timeout: Duration::from_secs(600),
             selectors: Arc::new(Selectors::new(Arc::new(BuiltinSelectors))),
         }
     }

@@ -5,6 +5,7 @@
 mod allocate;
 mod args;
 mod claims;
+mod conditions;
 mod filter;
 mod gate;
 mod hints;
@@ -18,6 +19,7 @@ mod selector;
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use args::DeviceFeatures;
 pub use selector::{
@@ -37,6 +39,8 @@ pub struct DynamicResources {
     pub features: DeviceFeatures,
     /// What an attempt may cost on all nodes together.
     budget: u64,
+    /// How long a pod waits for its devices' binding conditions.
+    binding_timeout: Duration,
     selectors: Arc<Selectors>,
 }
 

@@ -4,8 +4,9 @@ use async_trait::async_trait;
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use kube::Client;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
-use super::{DynamicResources, claims};
+use super::{DynamicResources, claims, conditions};
 use crate::Error;
 use crate::framework::{Binding, PreBind};
 use crate::pod::PodInfo;
@@ -23,6 +24,10 @@ impl PreBind for DynamicResources {
         let planned = binding.devices.map_or(&[][..], |plan| plan.claims.as_slice());
         for claim in planned {
             reserve(client, claim, binding.pod).await?;
+        }
+        let deadline = Instant::now() + self.binding_timeout;
+        for claim in planned {
+            conditions::met(client, claim, binding.pod, deadline).await?;
         }
         Ok(())
     }
@@ -95,6 +100,6 @@ fn reservations(claim: &ResourceClaim, pod: &PodInfo) -> Vec<Value> {
     reserved.iter().map(|consumer| json!(consumer)).chain([ours]).collect()
 }
 
-fn read(text: &str) -> kube::Result<ResourceClaim> {
+pub(super) fn read(text: &str) -> kube::Result<ResourceClaim> {
     serde_json::from_str(text).map_err(kube::Error::SerdeError)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::filter::Claims;
-use super::{DynamicResources, claims};
+use super::{DynamicResources, claims, conditions};
 use crate::framework::{Binding, Reserve, Status};
 use crate::snapshot::{DevicePlan, PlannedClaim, Snapshot, allocation};
 
@@ -36,7 +36,8 @@ fn plan(plugin: &DynamicResources, snapshot: &Snapshot, binding: &Binding<'_>) -
     let mut allocations = claims.allocate(node)?.into_iter();
     let mut plan = DevicePlan::default();
     for claim in claims.all {
-        if claims::is_reserved_for(claim, binding.pod) {
+        // An earlier attempt may have ended while it waited for the devices.
+        if claims::is_reserved_for(claim, binding.pod) && !conditions::any(allocation(claim)) {
             continue;
         }
         let allocation = if allocation(claim).is_none() { allocations.next() } else { None };

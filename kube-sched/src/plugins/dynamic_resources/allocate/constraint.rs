@@ -5,22 +5,24 @@ use k8s_openapi::api::resource::v1::DeviceConstraint;
 use super::needs::Alternative;
 use crate::snapshot::{DeviceFacts, Fact};
 
-/// All devices must have the same value of an attribute.
+/// All devices must have the same value of an attribute, or each another one.
 #[derive(Debug)]
 pub(super) struct Constraint<'a> {
     /// The requests it is about; none means all.
     requests: &'a [String],
     domain: &'a str,
     id: &'a str,
+    is_distinct: bool,
 }
 
 impl<'a> Constraint<'a> {
     /// `None` for a constraint of a type that is not known.
     pub(super) fn new(constraint: &'a DeviceConstraint) -> Option<Self> {
-        let name = constraint.match_attribute.as_deref()?;
+        let name = constraint.match_attribute.as_deref().or(constraint.distinct_attribute.as_deref())?;
         // An attribute without a domain is one that no device has.
         let (domain, id) = name.split_once('/').unwrap_or_default();
-        Some(Self { requests: constraint.requests.as_deref().unwrap_or_default(), domain, id })
+        let requests = constraint.requests.as_deref().unwrap_or_default();
+        Some(Self { requests, domain, id, is_distinct: constraint.match_attribute.is_none() })
     }
 
     pub(super) fn concerns(&self, alternative: &Alternative<'_>) -> bool {
@@ -32,29 +34,23 @@ impl<'a> Constraint<'a> {
     }
 }
 
-/// The value that is common so far, and of how many devices.
+/// The values of the devices so far.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Common<'d> {
-    value: Option<&'d Fact>,
-    devices: usize,
-}
+pub(super) struct Common<'d>(Vec<&'d Fact>);
 
 impl<'d> Common<'d> {
-    /// Adds a device, if that keeps the value common.
+    /// Adds a device, if the constraint holds with it.
     pub(super) fn add(&mut self, constraint: &Constraint<'_>, device: &'d DeviceFacts) -> bool {
         let Some(value) = constraint.value(device).filter(|value| **value != Fact::Unknown) else {
             return false;
         };
-        if self.devices > 0 && self.value != Some(value) {
-            return false;
-        }
-        self.value = Some(value);
-        self.devices += 1;
-        true
+        let holds = self.0.is_empty() || self.0.contains(&value) != constraint.is_distinct;
+        self.0.extend(holds.then_some(value));
+        holds
     }
 
-    /// Takes a device back that was added.
+    /// Takes the last device back.
     pub(super) fn remove(&mut self) {
-        self.devices -= 1;
+        self.0.pop();
     }
 }

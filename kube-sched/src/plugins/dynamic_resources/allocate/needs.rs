@@ -1,13 +1,15 @@
 //! What claims ask for.
 
 use k8s_openapi::api::resource::v1::{
-    DeviceClass, DeviceRequest, DeviceSelector as Selector, DeviceToleration, ResourceClaim,
+    CapacityRequirements, DeviceClass, DeviceRequest, DeviceSelector as Selector, DeviceToleration,
+    ResourceClaim,
 };
 use kube_ctrl_informer::Field;
 
 use super::super::selector::{Compiled, Selectors};
 use super::constraint::Constraint;
-use crate::snapshot::{DeviceFacts, Devices, claim_key};
+use crate::resources::nano_value;
+use crate::snapshot::{DeviceFacts, Devices, Fact, claim_key};
 
 /// A claim's requests.
 #[derive(Debug)]
@@ -37,6 +39,7 @@ pub(super) struct Alternative<'a> {
     pub(super) amount: Amount,
     pub(super) admin_access: bool,
     pub(super) tolerations: &'a [DeviceToleration],
+    capacity: Option<&'a CapacityRequirements>,
     selectors: Vec<Named>,
 }
 
@@ -61,6 +64,7 @@ struct Wanted<'a> {
     count: Option<i64>,
     admin_access: bool,
     tolerations: &'a [DeviceToleration],
+    capacity: Option<&'a CapacityRequirements>,
 }
 
 impl<'a> ClaimNeeds<'a> {
@@ -102,6 +106,7 @@ fn wanted(request: &DeviceRequest) -> Vec<(Option<&str>, Wanted<'_>)> {
             count: exactly.count,
             admin_access: exactly.admin_access == Some(true),
             tolerations: exactly.tolerations.as_deref().unwrap_or_default(),
+            capacity: exactly.capacity.as_ref(),
         };
         return vec![(None, wanted)];
     }
@@ -114,6 +119,7 @@ fn wanted(request: &DeviceRequest) -> Vec<(Option<&str>, Wanted<'_>)> {
             count: sub.count,
             admin_access: false,
             tolerations: sub.tolerations.as_deref().unwrap_or_default(),
+            capacity: sub.capacity.as_ref(),
         };
         (Some(sub.name.as_str()), wanted)
     });
@@ -170,6 +176,7 @@ impl<'a> Alternative<'a> {
             amount,
             admin_access: wanted.admin_access,
             tolerations: wanted.tolerations,
+            capacity: wanted.capacity,
             selectors: all,
         })
     }
@@ -189,7 +196,7 @@ impl<'a> Alternative<'a> {
         names.iter().any(|name| name == self.request || self.sub.is_some() && *name == self.name())
     }
 
-    /// Whether a device meets the class's and the request's selectors.
+    /// Whether a device meets the class's and the request's selectors, and is large enough.
     pub(super) fn suits(&self, device: &DeviceFacts, budget: &mut u64) -> Result<bool, String> {
         for Named { name, selector } in &self.selectors {
             let selector =
@@ -201,7 +208,15 @@ impl<'a> Alternative<'a> {
                 return Ok(false);
             }
         }
-        Ok(true)
+        Ok(self.has_room_in(device))
+    }
+
+    fn has_room_in(&self, device: &DeviceFacts) -> bool {
+        self.capacity.iter().flat_map(|capacity| capacity.requests.iter().flatten()).all(|(name, wanted)| {
+            let (domain, id) = name.split_once('/').unwrap_or((&device.driver, name));
+            let Some(Fact::Quantity(whole)) = device.capacity.find(domain, id) else { return false };
+            nano_value(&wanted.0).is_some_and(|wanted| wanted <= *whole)
+        })
     }
 }
 

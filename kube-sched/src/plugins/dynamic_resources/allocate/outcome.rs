@@ -10,6 +10,7 @@ use k8s_openapi::api::resource::v1::{
 
 use super::super::DeviceFeatures;
 use super::needs::{Alternative, ClaimNeeds};
+use crate::selector::only_node;
 use crate::snapshot::{Device, PoolId, Reachable, Slice};
 
 /// A device for a request of a claim, by their places.
@@ -106,7 +107,7 @@ fn node_selector(chosen: &[Chosen<'_>]) -> Result<Option<NodeSelector>, String> 
         let reachable =
             if slice.reachable == Reachable::PerDevice { &device.reachable } else { &slice.reachable };
         let selector = match reachable {
-            Reachable::Node(name) => return Ok(Some(only(name))),
+            Reachable::Node(name) => return Ok(Some(only_node(name))),
             Reachable::Selector(selector) => selector,
             _ => continue,
         };
@@ -123,16 +124,6 @@ fn node_selector(chosen: &[Chosen<'_>]) -> Result<Option<NodeSelector>, String> 
     }
     let any = all.match_fields.is_some() || all.match_expressions.is_some();
     Ok(any.then(|| NodeSelector { node_selector_terms: vec![all] }))
-}
-
-fn only(node: &str) -> NodeSelector {
-    let name = NodeSelectorRequirement {
-        key: "metadata.name".to_owned(),
-        operator: "In".to_owned(),
-        values: Some(vec![node.to_owned()]),
-    };
-    let term = NodeSelectorTerm { match_expressions: None, match_fields: Some(vec![name]) };
-    NodeSelector { node_selector_terms: vec![term] }
 }
 
 /// Adds the requirements that are not there yet, whatever the order of their values.

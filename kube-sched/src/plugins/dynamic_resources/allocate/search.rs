@@ -94,6 +94,8 @@ impl<'s, 'a> Search<'s, 'a> {
                 candidates.extend(reached.into_iter().flatten().map(candidate));
             }
         }
+        // A device that is ready is better than one that the pod has to wait for.
+        candidates.sort_by_key(|candidate| candidate.device.has_binding_conditions);
         let alternatives =
             claims.iter().flat_map(|claim| &claim.requests).map(|r| r.alternatives.len()).sum::<usize>();
         Self {
@@ -200,8 +202,7 @@ impl<'s, 'a> Search<'s, 'a> {
             Verdict::Open => {}
         }
         let device = self.candidates[candidate].device;
-        let usable = !device.has_binding_conditions
-            && (self.features.partitionable_devices || device.consumes.is_empty())
+        let usable = (self.features.partitionable_devices || device.consumes.is_empty())
             && self.pools[self.candidates[candidate].pool].pool.fault().is_none();
         let suits = usable
             && alternative.suits(&device.facts, self.budget).map_err(|reason| match *self.budget {
@@ -378,7 +379,7 @@ fn reached<'a>(slice: &'a Slice, features: DeviceFeatures, node: &NodeInfo) -> O
 }
 
 fn tolerated(taints: &[DeviceTaint], tolerations: &[DeviceToleration]) -> bool {
-    let harmful = taints.iter().filter(|taint| taint.effect != "None");
+    let harmful = taints.iter().filter(|taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute"));
     harmful.into_iter().all(|taint| tolerations.iter().any(|toleration| tolerates(toleration, taint)))
 }
 

@@ -108,6 +108,28 @@ fn cel(expression: &str) -> Value {
 }
 
 #[test]
+fn attributes_may_have_to_differ() {
+    let distinct = json!([{"distinctAttribute": format!("{DRIVER}/numa")}]);
+    for (count, expected) in [(2, "r=d0 r=d2"), (3, "none")] {
+        let wanted = json!({"requests": [request("r", json!({"count": count}))], "constraints": distinct});
+        assert_eq!(found(&devices(&[four()]), &one(wanted)), expected);
+    }
+}
+
+#[test]
+fn a_device_has_the_capacity_that_is_asked_for_and_is_rather_ready() {
+    let sized = |name: &str, size: &str| json!({"name": name, "capacity": {"memory": {"value": size}}});
+    let mut slow = sized("slow", "8Gi");
+    slow["bindingConditions"] = json!(["Attached"]);
+    let devices =
+        devices(&[slice("s", json!({"devices": [slow, sized("small", "1Gi"), sized("large", "4Gi")]}))]);
+    for (size, expected) in [("1Gi", "r=small"), ("2Gi", "r=large"), ("8Gi", "r=slow"), ("9Gi", "none")] {
+        let wanted = json!({"requests": [request("r", json!({"capacity": {"requests": {"memory": size}}}))]});
+        assert_eq!(found(&devices, &one(wanted)), expected);
+    }
+}
+
+#[test]
 fn requests_get_the_first_devices_that_suit() {
     let devices = devices(&[four()]);
     let model_b = format!(r#"device.attributes["{DRIVER}"].model == "b""#);
