@@ -38,7 +38,7 @@ pub struct Config {
     /// The controllers to run, by name or by upstream's name for it in earlier releases; `*` stands for all, `-name` leaves one out.
     /// Default: `["*"]`.
     pub controllers: Vec<String>,
-    /// The CA bundle, as PEM, for the `kube-root-ca.crt` ConfigMaps. Default: empty, which publishes none.
+    /// The CA bundle, as PEM, for the `kube-root-ca.crt` ConfigMaps and the API server's ClusterTrustBundle. Default: empty, which publishes none.
     pub root_ca: String,
     /// The CIDR that nodes' pod CIDRs are allocated from, or for dual-stack one per IP family, comma-separated.
     /// Default: `10.244.0.0/16`.

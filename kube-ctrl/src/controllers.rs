@@ -3,11 +3,11 @@
 use crate::manager::Starter;
 use crate::{
     Result, attachdetach, bootstraptoken, certificates, clusterroleaggregation, cronjob, daemonset,
-    deployment, disruption, endpoints, endpointslice, endpointslicemirroring, ephemeralvolume,
-    garbagecollector, horizontalpodautoscaler, job, namespace, nodeipam, nodelifecycle, persistentvolume,
-    podgc, policystatus, replicaset, replicationcontroller, resourceclaim, resourcequota, serviceaccount,
-    serviceaccounttoken, servicecidr, statefulset, storageversionmigrator, tainteviction, ttl,
-    ttlafterfinished, volumeexpansion, volumeprotection,
+    deployment, devicetainteviction, disruption, endpoints, endpointslice, endpointslicemirroring,
+    ephemeralvolume, garbagecollector, horizontalpodautoscaler, job, namespace, nodeipam, nodelifecycle,
+    persistentvolume, podgc, policystatus, replicaset, replicationcontroller, resourceclaim, resourcequota,
+    serviceaccount, serviceaccounttoken, servicecidr, statefulset, storageversionmigrator, tainteviction,
+    ttl, ttlafterfinished, volumeexpansion, volumeprotection,
 };
 use std::sync::Arc;
 
@@ -57,13 +57,18 @@ pub(crate) const ROWS: &[Row] = &[
         })
     }),
     row("taint-eviction-controller", |s| s.add_with(tainteviction::TaintEvictionController::new)),
+    row("device-taint-eviction-controller", |s| {
+        s.add(devicetainteviction::DeviceTaintEvictionController::new)?;
+        s.add(devicetainteviction::TaintRuleStatusController::new)
+    }),
     row("pod-garbage-collector-controller", |s| s.add_with(podgc::PodGcController::new)),
     row("resourceclaim-controller", |s| {
         s.add(resourceclaim::PodClaimsController::new)?;
         s.add(resourceclaim::ClaimReleaseController::new)
     }),
     row("persistentvolumeclaim-protection-controller", |s| {
-        s.add(volumeprotection::ClaimProtectionController::new)
+        s.add(volumeprotection::ClaimProtectionController::new)?;
+        s.add(volumeprotection::UnusedClaimController::new)
     }),
     row("persistentvolume-protection-controller", |s| {
         s.add(volumeprotection::VolumeProtectionController::new)
@@ -96,6 +101,12 @@ pub(crate) const ROWS: &[Row] = &[
         s.add_with(|informers, config| certificates::CsrSigner::over(informers, signers, config.clock))
     }),
     row("certificatesigningrequest-cleaner-controller", |s| s.add(certificates::CsrCleaner::new)),
+    row("podcertificaterequest-cleaner-controller", |s| {
+        s.add(certificates::PodCertificateRequestCleaner::new)
+    }),
+    row("kube-apiserver-serving-clustertrustbundle-publisher-controller", |s| {
+        s.add_with(certificates::TrustBundlePublisher::new)
+    }),
     row("bootstrap-signer-controller", |s| {
         s.add_with(|informers, config| bootstraptoken::BootstrapSigner::new(informers, config.clock))
     }),

@@ -33,8 +33,10 @@
 //! A HorizontalPodAutoscaler (HPA) needs an API server that serves metrics; the `kube-ctrl-metrics` crate can provide
 //! pod metrics.
 //!
-//! Upstream's controllers for `StorageVersion`s, device taints, SELinux warnings, ClusterTrustBundles and pod
-//! certificates are not implemented.
+//! The controllers work against API servers of Kubernetes 1.35 to 1.37, with any of these versions of `k8s-openapi`. One whose kind is not
+//! served waits for it. Fields of a pod template that the compiled types lack still reach its pods, and a change of them starts a rollout.
+//!
+//! Upstream's controllers for `StorageVersion`s, SELinux warnings and PodGroups are not implemented.
 //!
 //! All controllers, including the garbage collector, share one cache per kind. A cached pod takes less than 6 KB,
 //! indexes included, measured by `tests/memory.rs` as the growth of a process that receives 20,000 typical pods. That
@@ -54,6 +56,7 @@
 //! | [`horizontalpodautoscaler`] | scaling on metrics (HPA) |
 //! | [`disruption`] | PodDisruptionBudget (PDB) status |
 //! | [`resourceclaim`] | pods' ResourceClaims, for dynamic resource allocation (DRA) |
+//! | `devicetainteviction` | eviction of pods whose devices are tainted |
 //! | [`endpointslice`], [`endpoints`] | EndpointSlices and Endpoints of Services |
 //! | [`endpointslicemirroring`] | EndpointSlices of Services without a selector |
 //! | [`servicecidr`] | ServiceCIDRs |
@@ -63,7 +66,7 @@
 //! | [`attachdetach`] | attaching and detaching CSI volumes |
 //! | [`volumeexpansion`], [`volumeprotection`] | PVC expansion, and storage object in use protection |
 //! | [`localpath`] | a provisioner whose volumes are directories on a node |
-//! | [`serviceaccounttoken`], [`bootstraptoken`], [`certificates`] | ServiceAccount tokens, bootstrap tokens and CSRs |
+//! | [`serviceaccounttoken`], [`bootstraptoken`], [`certificates`] | ServiceAccount tokens, bootstrap tokens, CSRs, PodCertificateRequests and the API server's ClusterTrustBundle |
 //! | [`clusterroleaggregation`] | aggregated ClusterRoles |
 //! | [`policystatus`] | type checking of ValidatingAdmissionPolicies |
 //! | [`storageversionmigrator`] | rewriting objects with the current storage version and encryption key |
@@ -118,12 +121,15 @@ mod backends;
 mod claim;
 mod config;
 mod controllers;
+mod devicetainteviction;
 mod directory;
 mod discovery;
 mod error;
+mod level;
 mod manager;
 mod pods;
 mod portion;
+mod recent;
 mod revisions;
 mod scales;
 mod storage;

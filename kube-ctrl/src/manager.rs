@@ -3,7 +3,7 @@
 use crate::certificates::{Authority, SIGNERS};
 use crate::nodelifecycle::EvictionRates;
 use crate::runner::{Controller, Driver, Erased, Executor, Informers, Queue, Reconcile, Recorder, Wiring};
-use crate::{Config, Error, Metrics, Result, upstream};
+use crate::{Config, Error, Metrics, Result, recent, upstream};
 use futures::future::{BoxFuture, join_all};
 use kube::Client;
 use std::collections::BTreeMap;
@@ -295,10 +295,11 @@ impl Waiting {
         if missing.is_empty() {
             return (self.start)(tasks, shutdown);
         }
-        // Servers have unstable versions only where somebody has switched them on.
+        // Servers have unstable versions only where somebody has switched them on, and recent kinds only from some release on.
         let stable: Vec<_> = missing
             .iter()
             .filter(|kind| !["alpha", "beta"].iter().any(|word| kind.version.contains(word)))
+            .filter(|kind| !recent::KINDS.contains(&kind.kind.as_str()))
             .collect();
         if !stable.is_empty() {
             let kinds =

@@ -5,7 +5,7 @@
 
 use crate::claim::Claim;
 use crate::deployment::{is_same, template_hash};
-use crate::runner::{Action, Delete, Kind, Patch, Target, controller_reference};
+use crate::runner::{Action, Delete, Kind, Patch, Target, controller_reference, keep_of_template};
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
@@ -43,7 +43,9 @@ pub(crate) fn name<O: Kind>(
 /// The template that a revision holds.
 pub(crate) fn template_of(revision: &ControllerRevision) -> Option<PodTemplateSpec> {
     let template = revision.data.given()?.0.get("spec")?.get("template")?;
-    serde_json::from_value(template.clone()).ok()
+    let mut decoded = serde_json::from_value(template.clone()).ok()?;
+    keep_of_template(&mut decoded, &template["spec"].to_string());
+    Some(decoded)
 }
 
 /// The word by which the pods of a DaemonSet name a revision.

@@ -19,6 +19,7 @@ const TABLE: &[(&str, &str, &str, &str)] = &[
     ("cronjob-controller", "cronjob", SAME, "cronjob"),
     ("daemonset-controller", "daemonset", "daemon-set-controller", "daemonset"),
     ("deployment-controller", "deployment", SAME, "deployment"),
+    ("device-taint-eviction-controller", "", SAME, "device-taint-eviction-controller"),
     ("disruption-controller", "disruption", SAME, "disruption"),
     ("endpoints-controller", "endpoint", "endpoint-controller", "endpoint"),
     ("endpointslice-controller", "endpointslice", SAME, "endpoint_slice"),
@@ -37,6 +38,12 @@ const TABLE: &[(&str, &str, &str, &str)] = &[
         "horizontalpodautoscaler",
     ),
     ("job-controller", "job", SAME, "job"),
+    (
+        "kube-apiserver-serving-clustertrustbundle-publisher-controller",
+        "",
+        "kube-apiserver-serving-clustertrustbundle-publisher",
+        "ca_cert_publisher_cabundles",
+    ),
     ("legacy-serviceaccount-token-cleaner-controller", LEGACY, LEGACY, "legacy_serviceaccount_token_cleaner"),
     ("namespace-controller", "namespace", SAME, "namespace"),
     ("node-ipam-controller", "nodeipam", NODES, "cidrallocator_node"),
@@ -57,6 +64,7 @@ const TABLE: &[(&str, &str, &str, &str)] = &[
         "pvcprotection",
     ),
     ("pod-garbage-collector-controller", "podgc", "pod-garbage-collector", "orphaned_pods_nodes"),
+    ("podcertificaterequest-cleaner-controller", "", "podcertificaterequestcleaner", "podcertificaterequest"),
     ("replicaset-controller", "replicaset", SAME, "replicaset"),
     (
         "replicationcontroller-controller",

@@ -6,6 +6,8 @@
 
 mod authority;
 mod cleaner;
+mod podcleaner;
+mod publisher;
 mod request;
 mod serving;
 #[cfg(test)]
@@ -13,6 +15,8 @@ mod tests;
 
 pub use authority::Authority;
 pub use cleaner::CsrCleaner;
+pub(crate) use podcleaner::PodCertificateRequestCleaner;
+pub(crate) use publisher::TrustBundlePublisher;
 pub use serving::ServingApprover;
 
 use crate::runner::{Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};

@@ -3,6 +3,9 @@
 //! Metrics come from the aggregated APIs `metrics.k8s.io`, `custom.metrics.k8s.io` and `external.metrics.k8s.io`, every
 //! 15 seconds. Recent recommendations are kept in memory, as upstream does, so a restarted controller does not scale
 //! down for five minutes. [`AutoscalingConfig`] sets these periods.
+//!
+//! With `minReplicas: 0` a target is scaled to zero and back, and the condition `ScaledToZero` says so meanwhile. A target that
+//! somebody else has scaled to zero stays there.
 
 mod config;
 mod count;
@@ -87,6 +90,18 @@ fn range(spec: &HorizontalPodAutoscalerSpec) -> (i32, i32) {
     (spec.min_replicas.unwrap_or(1), spec.max_replicas)
 }
 
+/// Whether somebody else has scaled the target to zero.
+fn is_paused(scaler: &HorizontalPodAutoscaler, target: &Target) -> bool {
+    let Some(status) = &scaler.status else { return target.wanted == 0 };
+    let of = |type_: &str| {
+        status.conditions.iter().flatten().find(|c| c.type_ == type_).map(|c| c.status == "True")
+    };
+    // Controllers before Kubernetes 1.36 scale to zero without that condition.
+    let is_own =
+        of(plan::SCALED_TO_ZERO).unwrap_or(status.desired_replicas == 0 && of("ScalingActive") == Some(true));
+    target.wanted == 0 && !is_own
+}
+
 impl HorizontalPodAutoscalerController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
@@ -153,8 +168,8 @@ impl HorizontalPodAutoscalerController {
         target: &Target,
     ) -> (Vec<Proposed>, Vec<Duration>) {
         let (least, most) = range(spec);
-        // Where the size is off limits, or nothing is to run, no metric matters.
-        if target.wanted > most || target.wanted < least || (target.wanted == 0 && least != 0) {
+        // Where the size is off limits, no metric matters.
+        if target.wanted > most || target.wanted < least {
             return (Vec::new(), Vec::new());
         }
         let pods = match self.members(key, target) {
@@ -227,7 +242,9 @@ impl Reconcile for HorizontalPodAutoscalerController {
         let target = self.target(&key.namespace, spec).await;
         let (mut proposals, mut took, mut memory) = (Vec::new(), Vec::new(), Memory::default());
         if let Ok(target) = &target {
-            (proposals, took) = self.propose(key, spec, target).await;
+            if !is_paused(&scaler, target) {
+                (proposals, took) = self.propose(key, spec, target).await;
+            }
             memory = self.remember(key, &scaler, target, &proposals);
         }
         Ok(Some(View { target, proposals, took, memory, scaler: scaler.clone(), config: self.config }))

@@ -2,7 +2,7 @@
 
 use super::limits::Limits;
 use super::proposal::highest;
-use super::{Target, View, range};
+use super::{Target, View, is_paused, range};
 use crate::runner::{Action, Key, Note, Patch, Plan, Target as Object};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
@@ -12,6 +12,8 @@ use k8s_openapi::api::autoscaling::v2::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_ctrl_informer::Field;
 use serde_json::json;
+
+pub(super) const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 /// A status that is being written.
 struct Draft {
@@ -97,7 +99,7 @@ fn follow(
     }
     let Some((size, reason)) = decide(view, spec, target, draft, actions) else { return };
     draft.status.desired_replicas = size;
-    if size == target.wanted {
+    if !note_zero(draft, size, !is_paused(&view.scaler, target)) || size == target.wanted {
         return;
     }
     let key =
@@ -112,6 +114,24 @@ fn follow(
     draft.status.last_scale_time = Some(Time(draft.now));
 }
 
+/// Keeps the condition `ScaledToZero`, and says whether the target may be scaled now. The condition is written a period before the
+/// last pod goes: a target at zero without it would be taken for paused, for good.
+fn note_zero(draft: &mut Draft, size: i32, is_active: bool) -> bool {
+    let known = draft.status.conditions.iter().flatten().find(|known| known.type_ == SCALED_TO_ZERO);
+    let was = known.is_some_and(|known| known.status == "True");
+    if size == 0 && is_active {
+        draft.set(SCALED_TO_ZERO, true, SCALED_TO_ZERO, "the HPA controller scaled the workload to zero");
+    } else if was {
+        draft.set(
+            SCALED_TO_ZERO,
+            false,
+            "NotScaledToZero",
+            "the HPA controller did not scale the workload to zero",
+        );
+    }
+    size > 0 || was
+}
+
 /// The size that the target is to have, and why; none if nobody can tell.
 fn decide(
     view: &View,
@@ -121,7 +141,7 @@ fn decide(
     actions: &mut Vec<Action>,
 ) -> Option<(i32, String)> {
     let ((least, most), current) = (range(spec), target.wanted);
-    if current == 0 && least != 0 {
+    if is_paused(&view.scaler, target) {
         let message = "scaling is disabled since the replica count of the target is zero";
         draft.set("ScalingActive", false, "ScalingDisabled", message);
         return Some((0, String::new()));

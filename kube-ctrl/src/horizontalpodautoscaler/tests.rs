@@ -268,3 +268,36 @@ fn a_size_that_is_refused_is_told() {
     );
     assert!(format!("{status:?}").contains("FailedUpdateScale"));
 }
+
+#[test]
+fn only_a_target_that_it_has_scaled_to_zero_comes_back() {
+    let metric = json!({"type": "External", "external": {"metric": {"name": "queue"}, "target": {"type": "AverageValue", "averageValue": "1"}}});
+    let mut scaler =
+        HorizontalPodAutoscaler { spec: Field::of(spec(json!({"minReplicas": 0}))), ..Default::default() };
+    let mut step = |current: i32, queue: i64| {
+        let proposals = vec![proposal(metric.clone(), Reading::Total(queue * 1000), &[], current)];
+        let (took, memory, config) = Default::default();
+        let view = View {
+            scaler: Arc::new(scaler.clone()),
+            target: Ok(target(current)),
+            proposals,
+            took,
+            memory,
+            config,
+        };
+        let mut size = None;
+        for action in plan::plan(&view, now()).actions {
+            match action {
+                Action::Amend(patch) => size = patch.body["spec"]["replicas"].as_i64(),
+                Action::UpdateStatus(object) => {
+                    scaler = object.get::<HorizontalPodAutoscaler>().unwrap().clone()
+                }
+                _ => {}
+            }
+        }
+        size
+    };
+    assert_eq!([step(1, 0), step(1, 0), step(0, 0)], [None, Some(0), None], "the condition comes first");
+    assert_eq!(step(0, 2), Some(2));
+    assert_eq!([step(0, 2), step(0, 2)], [None, None], "a user has paused it");
+}

@@ -62,7 +62,11 @@ impl Facts<'_> {
         let deleting = self.job.metadata.deletion_timestamp.is_some();
         let active = usize::try_from(active).unwrap_or(0);
         match self.end.clone().or_else(|| self.completion(active)).filter(|_| done) {
-            Some(verdict) => self.end(&verdict, &mut status, notes),
+            Some(verdict) => {
+                // The API refuses an end without a start, and the pods of a suspended Job may still end it.
+                status.start_time.get_or_insert(Time(self.now));
+                self.end(&verdict, &mut status, notes);
+            }
             None if done && !deleting => self.note_suspension(&mut status, notes),
             None => {}
         }
@@ -180,9 +184,8 @@ impl Facts<'_> {
             known.into_iter().for_each(|at| drop(conditions.remove(at)));
             conditions.push(condition("Suspended", state, reason, message, self.now));
             notes.push(Note::normal(self.job, event, message));
-            if was {
-                status.start_time = Some(Time(self.now));
-            }
+            // A suspended Job has not started, so that its resources and scheduling directives may be changed.
+            status.start_time = was.then_some(Time(self.now));
         }
         status.conditions = status.conditions.take().filter(|conditions| !conditions.is_empty());
     }

@@ -204,7 +204,7 @@ fn a_job_is_over_once_everything_is_counted_and_gone() {
 
 #[test]
 fn suspending_and_resuming_are_told() {
-    let (status, events) = told(json!({"suspend": true}), json!({"startTime": null}), vec![]);
+    let (status, events) = told(json!({"suspend": true}), json!({"startTime": now()}), vec![]);
     let condition = &status.conditions.as_ref().unwrap()[0];
     assert_eq!((condition.type_.as_str(), condition.status.as_str(), events), ("Suspended", "True", 1));
     assert_eq!(status.start_time, None);

@@ -53,11 +53,13 @@ fn status_of<'a>(pod: &'a Pod, entry: &PodResourceClaim) -> Option<Option<&'a st
     Some(status.resource_claim_name.as_deref())
 }
 
-/// The keys of all claims that a pod's entries stand for.
-pub(super) fn claim_keys(pod: &Pod) -> Vec<Key> {
+/// The keys of all claims that a pod's entries stand for, and of the one for its extended resources.
+pub(crate) fn claim_keys(pod: &Pod) -> Vec<Key> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let named = entries(pod).filter_map(|entry| claim_of(pod, entry));
-    named.map(|claim| Key::new(namespace, claim.name)).collect()
+    let extended = pod.status.iter().filter_map(|status| status.extended_resource_claim_status.as_ref());
+    let names = named.map(|claim| claim.name).chain(extended.map(|made| made.resource_claim_name.as_str()));
+    names.map(|name| Key::new(namespace, name)).collect()
 }
 
 pub(super) fn claim_word(key: &Key) -> String {

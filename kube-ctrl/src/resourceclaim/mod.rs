@@ -20,6 +20,8 @@ use kube_ctrl_informer::Field;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+pub(crate) use facts::claim_keys;
+
 /// The index of pods by the claims and templates they name.
 const BY_NAMED: &str = "claims";
 /// The index of claims by the pod that owns them.
@@ -185,11 +187,8 @@ impl Reconcile for ClaimReleaseController {
         let Some(claim) = self.claims.get(key) else { return Ok(None) };
         let mut users = Vec::new();
         for user in facts::users(&claim) {
-            if !facts::is_pod(user) {
-                // Somebody else reserved it, so that somebody else has to say when it is free.
-                return Ok(None);
-            }
-            if self.is_used(&key.namespace, user).await? {
+            // Whoever has reserved it for something else than a pod has to say when that is done.
+            if !facts::is_pod(user) || self.is_used(&key.namespace, user).await? {
                 users.push(user.clone());
             }
         }

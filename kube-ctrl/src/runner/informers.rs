@@ -1,9 +1,10 @@
 //! One informer per kind, shared by all controllers.
 
-use super::{Anything, Informer, Kind, Target, lean};
+use super::{Anything, Informer, Kind, Object, Target, lean};
 use crate::Result;
 use crate::directory::Directory;
 use crate::discovery::Discovery;
+use crate::level::Level;
 use crate::pods::Pod;
 use futures::future::{BoxFuture, FutureExt};
 use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
@@ -36,13 +37,14 @@ pub struct Informers {
 #[derive(Default)]
 struct State {
     typed: HashMap<TypeId, Box<dyn Any + Send + Sync>>,
-    /// By `(group, kind)`, for answers to actions that name a kind only by its words. Pods have two types.
+    /// By `(apiVersion, kind)`, for answers to actions that name a kind only by its words. Pods have two types.
     erased: HashMap<(String, String), Vec<Arc<dyn Erased>>>,
     /// Informers waiting for [`Informers::start`].
     idle: Vec<Arc<dyn Erased>>,
     seed: u64,
     decoders: Option<Handle>,
     directory: Arc<Directory>,
+    level: Arc<Level>,
     /// The kinds whose objects are held whole; all if there is no list.
     whole: Option<HashSet<TypeId>>,
 }
@@ -118,7 +120,7 @@ impl<K: Kind> Erased for Informer<K> {
         let object = self.get(&target.key)?;
         let is_meant = target.uid.is_empty() || object.meta().uid.as_deref() == Some(&target.uid);
         // By way of its text, since a writer of values for each kind is much to compile.
-        is_meant.then(|| serde_json::from_slice(&serde_json::to_vec(&*object).ok()?).ok()).flatten()
+        is_meant.then(|| serde_json::from_slice(&Object::from(K::clone(&object)).json().ok()?).ok()).flatten()
     }
 
     fn anything(&self) -> Arc<dyn Anything> {
@@ -138,7 +140,7 @@ impl State {
     fn add<K: Kind>(&mut self) -> Informer<K> {
         let informer = Informer::<K>::default();
         let erased: Arc<dyn Erased> = Arc::new(informer.clone());
-        let name = (K::group(&()).into_owned(), K::kind(&()).into_owned());
+        let name = (K::api_version(&()).into_owned(), K::kind(&()).into_owned());
         self.typed.insert(TypeId::of::<K>(), Box::new(informer.clone()));
         self.erased.entry(name).or_default().push(erased.clone());
         self.idle.push(erased);
@@ -180,6 +182,12 @@ impl Informers {
     pub(crate) async fn resources(&self) -> Result<Arc<Discovery>> {
         let directory = self.shared.lock().directory.clone();
         directory.read(&self.client).await
+    }
+
+    /// Whether the server acts as Kubernetes 1.`minor` or later.
+    pub(crate) async fn is_at_least(&self, minor: u32) -> Result<bool> {
+        let level = self.shared.lock().level.clone();
+        Ok(level.minor(&self.client).await? >= minor)
     }
 
     /// The informer of a kind.
@@ -242,7 +250,7 @@ impl Informers {
 
     /// The cache of a resource that some controller has asked for, by the metadata in it.
     pub(crate) fn anything(&self, resource: &ApiResource) -> Option<Arc<dyn Anything>> {
-        let name = (resource.group.clone(), resource.kind.clone());
+        let name = (resource.api_version.clone(), resource.kind.clone());
         self.shared.lock().erased.get(&name)?.first().map(|informer| informer.anything())
     }
 
@@ -320,7 +328,7 @@ impl Informers {
     }
 
     fn erased(&self, target: &Target) -> Vec<Arc<dyn Erased>> {
-        let name = (target.resource.group.clone(), target.resource.kind.clone());
+        let name = (target.resource.api_version.clone(), target.resource.kind.clone());
         self.shared.lock().erased.get(&name).cloned().unwrap_or_default()
     }
 

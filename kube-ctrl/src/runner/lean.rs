@@ -2,14 +2,13 @@
 //!
 //! Most of what a manager holds are pods, and most of a pod is what only its node needs.
 
-use super::Kind;
+use super::{Kind, unknown};
 use crate::pods::Pod;
 use k8s_openapi::api::core::v1::Toleration;
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
 use kube_ctrl_informer::Sieve::{self, Mentioning, Nothing, Within};
 use kube_ctrl_informer::{ReadError, decode, decode_metadata};
 use memchr::memmem;
-use serde::de::DeserializeOwned;
 use std::any::{Any, TypeId};
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -49,8 +48,10 @@ static USUAL: LazyLock<[Toleration; 2]> = LazyLock::new(|| {
 });
 
 /// Reads all of an object.
-pub(super) fn whole<K: DeserializeOwned>(text: &str) -> Result<K, ReadError> {
-    serde_json::from_str(text).or_else(|_| decode(serde_json::from_str(text)?))
+pub(super) fn whole<K: Kind>(text: &str) -> Result<K, ReadError> {
+    let mut object: K = serde_json::from_str(text).or_else(|_| decode(serde_json::from_str(text)?))?;
+    unknown::keep(&mut object, text);
+    Ok(object)
 }
 
 /// Reads an object without the record of who wrote which field, and a pod without what only its node needs.
@@ -61,6 +62,7 @@ pub(super) fn read<K: Kind>(text: &str) -> Result<K, ReadError> {
         false => ANY,
     };
     let mut object: K = sieve.decode(text)?;
+    unknown::keep(&mut object, text);
     let meta = object.meta_mut();
     fit(&mut meta.owner_references);
     fit(&mut meta.finalizers);

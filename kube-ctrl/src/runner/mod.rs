@@ -12,6 +12,7 @@
 //! | `informers` | caches, one per kind, with read-your-writes consistency; each is an [`Informer`] of the crate `kube-ctrl-informer` |
 //! | `queue`, `load`, `refill`, `worker` | the work queue, its limits, backoff and the reconcile loop |
 //! | `executor`, `recorder` | actions and events through the API |
+//! | `unknown` | fields of pod templates that the compiled types lack, kept in an annotation that actions turn back into them |
 
 mod action;
 mod anything;
@@ -26,6 +27,7 @@ mod queue;
 mod reconcile;
 mod recorder;
 mod refill;
+mod unknown;
 mod worker;
 
 #[cfg(test)]
@@ -47,4 +49,6 @@ pub use refill::Keys;
 pub use worker::Worker;
 
 pub(crate) use erased::{Controller, Erased};
+pub(crate) use object::scoped;
+pub(crate) use unknown::keep_of_template;
 pub(crate) use worker::Driver;

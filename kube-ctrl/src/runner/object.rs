@@ -1,6 +1,6 @@
 //! The kinds that plans create and update, and how a plan carries an object of any of them.
 
-use super::Key;
+use super::{Key, unknown};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::{
     admissionregistration::v1 as admission, apps::v1 as apps, autoscaling::v2 as autoscaling,
@@ -90,7 +90,7 @@ impl<K: Kind> Erased for K {
     }
 
     fn json(&self) -> serde_json::Result<Vec<u8>> {
-        serde_json::to_vec(self)
+        unknown::restored(&K::group(&()), serde_json::to_vec(self)?)
     }
 }
 
@@ -132,11 +132,11 @@ impl Object {
 }
 
 /// Chooses the API by the scope in the kind's type.
-fn scoped<K, S: ScopedApi<K>>(client: Client, namespace: &str) -> Api<K> {
+pub(crate) fn scoped<K, S: ScopedApi<K>>(client: Client, namespace: &str) -> Api<K> {
     S::api(client, namespace)
 }
 
-trait ScopedApi<K> {
+pub(crate) trait ScopedApi<K> {
     fn api(client: Client, namespace: &str) -> Api<K>;
 }
 
@@ -252,6 +252,26 @@ kinds!(
     storage::VolumeAttachment,
     storage::VolumeAttributesClass,
 );
+
+k8s_openapi::k8s_if_ge_1_37! {
+    macro_rules! later_kinds {
+        ($($kind:ty),*) => {$(
+            impl Kind for $kind {
+                fn api(client: Client, namespace: &str) -> Api<Self> {
+                    scoped::<Self, <Self as k8s_openapi::Resource>::Scope>(client, namespace)
+                }
+            }
+        )*};
+    }
+    later_kinds!(
+        admission::MutatingAdmissionPolicy,
+        admission::MutatingAdmissionPolicyBinding,
+        certificates::ClusterTrustBundle,
+        certificates::PodCertificateRequest,
+        k8s_openapi::api::storagemigration::v1::StorageVersionMigration,
+        resource::DeviceTaintRule
+    );
+}
 
 /// Names one object of any kind, for deletes and patches.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,6 +1,8 @@
 //! The kind. It is written here since `k8s-openapi` has this version of it only for some releases, among which users choose.
 
-use crate::runner::Kind;
+use crate::recent::kind;
+use crate::runner::{Kind, Object};
+use k8s_openapi::ClusterResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use kube::core::TypeMeta;
 use kube::{Api, Client};
@@ -30,35 +32,24 @@ impl Migration {
         self.status.conditions.iter().any(|known| known.type_ == condition && known.status == "True")
     }
 
+    /// The object in the version that it was read in.
+    pub(super) fn into_served(self) -> Object {
+        match self.types == Some(TypeMeta::resource::<Beta>()) {
+            true => Beta(self).into(),
+            false => Self { types: Some(TypeMeta::resource::<Self>()), ..self }.into(),
+        }
+    }
+
     /// What is migrated, as `plural.group`.
     pub(super) fn group_resource(&self) -> String {
         ["resource", "group"].map(|part| self.spec["resource"][part].as_str().unwrap_or_default()).join(".")
     }
 }
 
-impl k8s_openapi::Resource for Migration {
-    const API_VERSION: &'static str = "storagemigration.k8s.io/v1beta1";
-    const GROUP: &'static str = "storagemigration.k8s.io";
-    const KIND: &'static str = "StorageVersionMigration";
-    const VERSION: &'static str = "v1beta1";
-    const URL_PATH_SEGMENT: &'static str = "storageversionmigrations";
-    type Scope = k8s_openapi::ClusterResourceScope;
-}
+/// The same in the version of Kubernetes 1.35 and 1.36.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct Beta(pub(super) Migration);
 
-impl k8s_openapi::Metadata for Migration {
-    type Ty = ObjectMeta;
-
-    fn metadata(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn metadata_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
-    }
-}
-
-impl Kind for Migration {
-    fn api(client: Client, _: &str) -> Api<Self> {
-        Api::all(client)
-    }
-}
+kind!(Migration: "storagemigration.k8s.io" / "v1", "StorageVersionMigration", "storageversionmigrations", ClusterResourceScope, metadata);
+kind!(Beta: "storagemigration.k8s.io" / "v1beta1", "StorageVersionMigration", "storageversionmigrations", ClusterResourceScope, 0.metadata);

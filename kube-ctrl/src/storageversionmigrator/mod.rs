@@ -1,8 +1,8 @@
-//! Rewrites every object of a resource when a StorageVersionMigration (`storagemigration.k8s.io/v1beta1`) requests it.
+//! Rewrites every object of a resource when a StorageVersionMigration (`storagemigration.k8s.io/v1` or `v1beta1`) requests it.
 //!
 //! Each object gets a no-op patch, which makes the API server store it in the current storage version and with the
 //! current encryption key. The list is paginated. After a restart it starts over, and skips objects written since the
-//! migration began.
+//! migration began. In the end the `storedVersions` of a CRD name only its storage version.
 
 mod migration;
 mod plan;
@@ -12,8 +12,10 @@ mod tests;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::{Error, Result};
 use jiff::Timestamp;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams, ObjectList, PartialObjectMeta};
-use migration::Migration;
+use kube::core::TypeMeta;
+use migration::{Beta, Migration};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,6 +30,7 @@ type Page = ObjectList<PartialObjectMeta>;
 pub struct Migrator {
     informers: Arc<Informers>,
     migrations: Informer<Migration>,
+    betas: Informer<Beta>,
     /// The token of each migration's next page, by its uid.
     places: Mutex<HashMap<Option<String>, String>>,
 }
@@ -37,6 +40,8 @@ pub struct Migrator {
 pub struct View {
     migration: Arc<Migration>,
     found: Found,
+    /// The CRD of the resource, at the last page.
+    definition: Option<Box<CustomResourceDefinition>>,
 }
 
 #[derive(Debug)]
@@ -49,7 +54,37 @@ enum Found {
 impl Migrator {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        Self { informers: informers.clone(), migrations: informers.get(), places: Mutex::default() }
+        // A server has one version, or both.
+        informers.begin_without::<Migration>();
+        informers.begin_without::<Beta>();
+        Self {
+            informers: informers.clone(),
+            migrations: informers.get(),
+            betas: informers.get(),
+            places: Mutex::default(),
+        }
+    }
+
+    fn all(&self) -> Vec<Arc<Migration>> {
+        let stable = self.migrations.list();
+        let beta = |beta: &Arc<Beta>| {
+            Arc::new(Migration { types: Some(TypeMeta::resource::<Beta>()), ..beta.0.clone() })
+        };
+        if stable.is_empty() { self.betas.list().iter().map(beta).collect() } else { stable }
+    }
+
+    async fn definition(
+        &self,
+        migration: &Migration,
+        found: &Found,
+    ) -> Result<Option<Box<CustomResourceDefinition>>> {
+        if !matches!(found, Found::Objects(_, page) if page.metadata.continue_.as_ref().is_none_or(String::is_empty))
+        {
+            return Ok(None);
+        }
+        // The controller's role allows lists, and no reading of one object.
+        let named = ListParams::default().fields(&format!("metadata.name={}", migration.group_resource()));
+        Ok(Api::all(self.informers.client()).list(&named).await?.items.pop().map(Box::new))
     }
 
     async fn find(&self, migration: &Migration) -> Result<Found> {
@@ -95,16 +130,18 @@ impl Reconcile for Migrator {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Migration>();
+        wiring.primary::<Beta>();
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<View>> {
-        let mut open = self.migrations.list();
+        let mut open = self.all();
         open.retain(|migration| !migration.is(plan::SUCCEEDED.0) && !migration.is(plan::FAILED.0));
         self.places.lock().retain(|uid, _| open.iter().any(|migration| migration.metadata.uid == *uid));
         let Some(migration) = open.into_iter().find(|known| Key::of(known.as_ref()) == *key) else {
             return Ok(None);
         };
-        Ok(Some(View { found: self.find(&migration).await?, migration }))
+        let found = self.find(&migration).await?;
+        Ok(Some(View { definition: self.definition(&migration, &found).await?, found, migration }))
     }
 
     fn plan(&self, view: &View, now: Timestamp) -> Plan {

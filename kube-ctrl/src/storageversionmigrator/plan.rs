@@ -6,7 +6,6 @@ use crate::{Error, Result};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::api::ApiResource;
-use kube::core::TypeMeta;
 use serde_json::json;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ pub(super) const FAILED: Stage = ("Failed", "StorageVersionMigrationFailed");
 const PATIENCE: SignedDuration = SignedDuration::from_mins(1);
 const RETRY: Duration = Duration::from_secs(5);
 
-pub(super) fn plan(View { migration, found }: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(View { migration, found, .. }: &View, now: Timestamp) -> Plan {
     let is_young =
         migration.metadata.creation_timestamp.as_ref().is_some_and(|at| now.duration_since(at.0) < PATIENCE);
     match found {
@@ -58,7 +57,9 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
     let Some(page) = under_way(view) else { return Plan::nothing() };
     match outcome {
         Ok(()) if page.metadata.continue_.as_ref().is_none_or(String::is_empty) => {
-            enter(&view.migration, SUCCEEDED, "", now)
+            let mut end = enter(&view.migration, SUCCEEDED, "", now);
+            end.actions.splice(..0, trim(view));
+            end
         }
         Ok(()) => Plan::nothing().again_after(Duration::ZERO),
         // Who is not let in comes again with a new token.
@@ -72,6 +73,16 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
     }
 }
 
+/// Takes the old versions out of a CRD's `storedVersions`, unless it has changed during the migration: its storage version may have, too.
+fn trim(View { migration, definition, .. }: &View) -> Option<Action> {
+    let begin: u64 = migration.status.resource_version.parse().ok()?;
+    let crd = definition.as_deref().filter(|crd| revision_of(*crd) <= begin)?;
+    let stored = [crd.spec.versions.iter().find(|version| version.storage)?.name.clone()];
+    let body = json!({"metadata": {"resourceVersion": crd.metadata.resource_version}, "status": {"storedVersions": stored}});
+    let known = crd.status.as_ref()?.stored_versions.as_ref()?;
+    (*known != stored).then(|| Patch { target: Target::of(crd), subresource: Some("status"), body }.into())
+}
+
 fn rewrite(migration: &Migration, resource: &ApiResource, page: &Page) -> Plan {
     let begin = migration.status.resource_version.parse().unwrap_or(u64::MAX);
     let old = page.iter().filter(|object| revision_of(*object) <= begin);
@@ -81,7 +92,7 @@ fn rewrite(migration: &Migration, resource: &ApiResource, page: &Page) -> Plan {
 }
 
 fn enter(migration: &Migration, (type_, reason): Stage, message: &str, now: Timestamp) -> Plan {
-    let mut next = Migration { types: Some(TypeMeta::resource::<Migration>()), ..migration.clone() };
+    let mut next = migration.clone();
     let conditions = &mut next.status.conditions;
     conditions.retain(|known| known.type_ != type_);
     for running in conditions.iter_mut().filter(|known| known.type_ == RUNNING.0) {
@@ -96,5 +107,5 @@ fn enter(migration: &Migration, (type_, reason): Stage, message: &str, now: Time
         last_transition_time: Time(now),
         observed_generation: None,
     });
-    Plan::of(vec![Action::UpdateStatus(next.into())])
+    Plan::of(vec![Action::UpdateStatus(next.into_served())])
 }

@@ -15,7 +15,7 @@ fn view(is_running: bool, found: Found) -> View {
     let status =
         if is_running { json!({"resourceVersion": "5", "conditions": [running]}) } else { json!({}) };
     let migration = json!({"metadata": {"creationTimestamp": BEGIN}, "status": status});
-    View { migration: Arc::new(from_value(migration).unwrap()), found }
+    View { migration: Arc::new(from_value(migration).unwrap()), found, definition: None }
 }
 
 fn page(token: &str) -> Found {

@@ -1,10 +1,13 @@
 //! Storage object in use protection: a deleted PV, PVC or VolumeAttributesClass remains until it is unused.
 //!
 //! The API server adds a finalizer to each new PV and PVC, and these controllers remove it. They also add it to older
-//! PVs and PVCs, and to VolumeAttributesClasses.
+//! PVs and PVCs, and to VolumeAttributesClasses. From Kubernetes 1.37 on, a PVC's condition `Unused` says since when no pod references it.
 
 #[cfg(test)]
 mod tests;
+mod unused;
+
+pub(crate) use unused::UnusedClaimController;
 
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Informer, Informers, Key, Kind, Object, Plan, Reconcile, Wiring};

@@ -4,11 +4,13 @@ use super::accounts::Accounts;
 use super::fake::Fake;
 use super::identity;
 use super::outside::{OUTSIDE, Outside};
+use super::recent::{PUBLISHER, ROOT_CA};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Event, Namespace, Node, Pod, ServiceAccount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
+use kube_api::Level;
 use kube_api::auth::AuthorizationMode;
 use kube_ctrl::runner::Key;
 use kube_ctrl::{Clock, Config, ControllerManager};
@@ -25,6 +27,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) enum Server {
     Fake,
     Real,
+    /// The real one as Kubernetes 1.37.
+    Recent,
 }
 
 /// An object that a store holds before its server starts, whatever a server would say to it.
@@ -58,7 +62,7 @@ impl Server {
                 stored.into_iter().for_each(|stored| fake.hold(stored.plural, stored.object));
                 (fake.client(), None)
             }
-            Self::Real => {
+            Self::Real | Self::Recent => {
                 let config = kube_api::Config {
                     clock: kube_api::Clock::starting_at(clock.now()),
                     seed: Some(1),
@@ -72,7 +76,8 @@ impl Server {
                 for object in stored {
                     store.put(object.key(), object.object.to_string()).await.unwrap();
                 }
-                let builder = kube_api::ApiServer::builder(store).config(config);
+                let level = if matches!(self, Self::Recent) { Level::V1_37 } else { Level::V1_35 };
+                let builder = kube_api::ApiServer::builder(store).config(config).level(level);
                 let server = builder.authorization([AuthorizationMode::Rbac]).build().await.unwrap();
                 let admin = kube::Client::new(server.as_user(kube_api::User::admin()), "default");
                 (admin, Some(Accounts::new(server)))
@@ -188,7 +193,7 @@ impl Cluster {
                 .filter(|name| **name != OUTSIDE)
                 .map(|name| (*name).to_owned())
                 .collect(),
-            root_ca: "PEM".into(),
+            root_ca: if controllers.contains(&PUBLISHER) { ROOT_CA.clone() } else { "PEM".into() },
             clock: self.clock,
             queue_capacity: self.queue_capacity,
             ..Config::default()

@@ -17,6 +17,11 @@ use std::time::Duration;
 
 on_both!(hours_without_changes_are_hours_without_writes);
 
+#[tokio::test(start_paused = true)]
+async fn a_recent_cluster_rests_too() {
+    hours_without_changes_are_hours_without_writes(Server::Recent).await;
+}
+
 /// The store's revision, which every write raises.
 async fn revision(cluster: &Cluster) -> u64 {
     let list = Api::<Pod>::all(cluster.client.clone()).list(&ListParams::default()).await.unwrap();
@@ -63,7 +68,7 @@ async fn hours_without_changes_are_hours_without_writes(server: Server) {
         json!({"clusterIP": "10.96.0.8", "ipFamilies": ["IPv4"], "ports": [{"port": 80, "protocol": "TCP"}]});
     cluster.create::<Service>(json!({"metadata": {"name": "outside"}, "spec": outside})).await;
     cluster.create::<Endpoints>(json!({"metadata": {"name": "outside"}, "subsets": subsets})).await;
-    if matches!(server, Server::Real) {
+    if !matches!(server, Server::Fake) {
         furnish(&cluster).await;
     }
     cluster.until("the set is there", || stateful::is_settled(&cluster, 2)).await;

@@ -20,6 +20,7 @@ mod namespaces;
 mod nodes;
 mod outside;
 mod quota;
+mod recent;
 mod scaling;
 mod stateful;
 mod storage;

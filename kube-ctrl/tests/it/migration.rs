@@ -11,13 +11,13 @@ const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitio
 const MIGRATIONS: &str = "/apis/storagemigration.k8s.io/v1beta1/storageversionmigrations";
 const WIDGETS: &str = "/apis/example.com/v1/widgets";
 
-async fn call(cluster: &Cluster, method: Method, path: &str, body: Value) -> kube::Result<Value> {
+pub(crate) async fn call(cluster: &Cluster, method: Method, path: &str, body: Value) -> kube::Result<Value> {
     let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
     let request = Request::builder().method(method).uri(path).header("content-type", kind);
     cluster.client.request(request.body(body.to_string().into_bytes()).unwrap()).await
 }
 
-async fn items(cluster: &Cluster, path: &str) -> Option<Vec<Value>> {
+pub(crate) async fn items(cluster: &Cluster, path: &str) -> Option<Vec<Value>> {
     call(cluster, Method::GET, path, Value::Null).await.ok()?["items"].as_array().cloned()
 }
 
@@ -67,4 +67,22 @@ async fn every_page_is_written_anew() {
 #[tokio::test(start_paused = true)]
 async fn a_migration_survives() {
     survive(Server::Real, MIGRATOR, |cluster| async move { migrate(&cluster, 2).await }.boxed()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_migration_one_version_is_stored() {
+    const STABLE: &str = "/apis/storagemigration.k8s.io/v1/storageversionmigrations";
+    let cluster = Cluster::start(Server::Recent, MIGRATOR).await;
+    define(&cluster, WIDGETS, "Widget", 2, json!({"size": 1})).await;
+    let newer = json!({"spec": {"versions": [version("v1", false), version("v2", true)]}});
+    call(&cluster, Method::PATCH, &format!("{DEFINITIONS}/widgets.example.com"), newer).await.unwrap();
+    let stored =
+        || async { items(&cluster, DEFINITIONS).await.unwrap()[0]["status"]["storedVersions"].clone() };
+    assert_eq!(stored().await, json!(["v1", "v2"]));
+    let spec = json!({"resource": {"group": "example.com", "resource": "widgets"}});
+    call(&cluster, Method::POST, STABLE, json!({"metadata": {"name": "m"}, "spec": spec})).await.unwrap();
+    let end =
+        || async { items(&cluster, STABLE).await.unwrap()[0]["status"]["conditions"][1]["type"].clone() };
+    cluster.until("migrated", || async { end().await == "Succeeded" }).await;
+    assert_eq!(stored().await, json!(["v2"]));
 }

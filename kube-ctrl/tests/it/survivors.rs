@@ -92,6 +92,8 @@ fn every_controller_has_to_survive() {
         SIZES,
         WORKLOADS,
         super::migration::MIGRATOR,
+        super::recent::TRUST,
+        super::recent::DEVICES,
     ]
     .concat();
     let missing: Vec<_> = kube_ctrl::controllers().into_iter().filter(|name| !all.contains(name)).collect();

@@ -151,7 +151,7 @@ async fn run(
 pub(crate) async fn survive(server: Server, controllers: &'static [&'static str], scenario: Scenario) {
     let (expected, writes) = run(server, controllers, scenario, None).await;
     assert!(writes > 0, "nothing was written");
-    let storms = if matches!(server, Server::Real) { STORMS / 2 } else { STORMS };
+    let storms = if matches!(server, Server::Fake) { STORMS } else { STORMS / 2 };
     let ends = (0..writes).flat_map(|write| [false, true].map(|after| Trouble::End { write, after }));
     let others = (1..=storms).map(|seed| Trouble::Storm { seed }).chain([Trouble::Narrow]);
     for trouble in ends.chain((0..writes).map(|write| Trouble::Loss { write })).chain(others) {
