@@ -49,6 +49,8 @@
 //! # Differences from upstream
 //! The default profile has the features that Kubernetes v1.37 has on by default, whatever the API server's version. Those that
 //! need a field take no effect where the server drops it; storage capacity scoring, which v1.35 and v1.36 have off, does.
+//! Two are missing: a device with `allowMultipleAllocations` goes to one claim at a time, and no claims are made for the extended
+//! resources of DeviceClasses. `bindingTimeout` counts from the start of each attempt to bind, not from the allocation.
 //!
 //! Decisions, scores and messages were compared with kube-scheduler v1.35 on random clusters (`sim sched-peer`). These
 //! differences are intentional, or remain because they only arise in hand-crafted states:

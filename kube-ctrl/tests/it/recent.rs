@@ -27,7 +27,7 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 fn authority() -> String {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem()
+    params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().pem()
 }
 
 async fn post(cluster: &Cluster, path: &str, name: &str, spec: Value) -> Value {
@@ -56,7 +56,9 @@ async fn keep_trust(cluster: &Cluster) -> String {
     post(cluster, BUNDLES, "kubernetes.io:kube-apiserver-serving:old", spec).await;
     becomes(cluster, BUNDLES, "/spec/trustBundle", json!([*ROOT_CA])).await;
 
-    let stub = CertificateParams::default().serialize_request(&KeyPair::generate().unwrap()).unwrap();
+    let stub = CertificateParams::default()
+        .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap();
     let spec = json!({"signerName": "example.com/pods", "stubPKCS10Request": ByteString(stub.der().to_vec()),
         "podName": "p", "podUID": "1", "nodeName": "n", "nodeUID": "2", "serviceAccountName": "s", "serviceAccountUID": "3"});
     post(cluster, REQUESTS, "r", spec).await;

@@ -81,5 +81,8 @@ fn not_everything_is_said_of_an_object_that_is_all_wrong() {
         json!({"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "integer"}});
     let tags: Vec<usize> = (0..10_000).map(|number| number / 2).collect();
     let object = json!({"spec": {"tags": tags}});
-    assert_eq!(rows(Default::default(), &definition, |_, _| None).served[0].strategy.validate(&object).len(), 1000);
+    assert_eq!(
+        rows(Default::default(), &definition, |_, _| None).served[0].strategy.validate(&object).len(),
+        1000
+    );
 }
