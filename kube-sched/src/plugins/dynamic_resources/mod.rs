@@ -5,18 +5,21 @@
 mod allocate;
 mod args;
 mod claims;
+mod conditions;
 mod filter;
 mod gate;
 mod hints;
 mod prepare;
 mod remedy;
 mod reserve;
+mod score;
 mod selector;
 
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use args::DeviceFeatures;
 pub use selector::{
@@ -27,7 +30,8 @@ use crate::framework::Plugin;
 use selector::Selectors;
 
 /// Dynamic resource allocation (DRA): filters for nodes with access to devices that satisfy the pod's ResourceClaims,
-/// and allocates and reserves the claims before the pod is bound.
+/// and allocates and reserves the claims before the pod is bound. Nodes that meet a request with an earlier one of its
+/// `firstAvailable` alternatives score higher.
 #[doc(alias = "DRA")]
 #[derive(Debug, Clone)]
 pub struct DynamicResources {
@@ -35,6 +39,8 @@ pub struct DynamicResources {
     pub features: DeviceFeatures,
     /// What an attempt may cost on all nodes together.
     budget: u64,
+    /// How long a pod waits for its devices' binding conditions.
+    binding_timeout: Duration,
     selectors: Arc<Selectors>,
 }
 
@@ -55,5 +61,5 @@ impl Plugin for DynamicResources {
         Self::NAME
     }
 
-    crate::takes_part!(PreEnqueue, PreFilter, Filter, PostFilter, Reserve, PreBind, QueueingHints);
+    crate::takes_part!(PreEnqueue, PreFilter, Filter, PostFilter, Score, Reserve, PreBind, QueueingHints);
 }

@@ -94,6 +94,8 @@ impl<'s, 'a> Search<'s, 'a> {
                 candidates.extend(reached.into_iter().flatten().map(candidate));
             }
         }
+        // A device that is ready is better than one that the pod has to wait for.
+        candidates.sort_by_key(|candidate| candidate.device.has_binding_conditions);
         let alternatives =
             claims.iter().flat_map(|claim| &claim.requests).map(|r| r.alternatives.len()).sum::<usize>();
         Self {
@@ -120,6 +122,13 @@ impl<'s, 'a> Search<'s, 'a> {
     pub(super) fn fault_of_pools(&self) -> Option<String> {
         let faulty = self.pools.iter().any(|state| state.pool.fault().is_some());
         faulty.then(|| "invalid resource pools were encountered".to_owned())
+    }
+
+    /// The alternative that meets each request, with its place among the request's.
+    pub(super) fn selected(&self) -> impl Iterator<Item = (&Alternative<'a>, usize)> {
+        let requests =
+            self.claims.iter().flat_map(|claim| &claim.requests).zip(self.selected.iter().flatten());
+        requests.filter_map(|(request, place)| Some((request.alternatives.get(*place)?, *place)))
     }
 
     /// The allocations that were found.
@@ -193,8 +202,7 @@ impl<'s, 'a> Search<'s, 'a> {
             Verdict::Open => {}
         }
         let device = self.candidates[candidate].device;
-        let usable = !device.has_binding_conditions
-            && (self.features.partitionable_devices || device.consumes.is_empty())
+        let usable = (self.features.partitionable_devices || device.consumes.is_empty())
             && self.pools[self.candidates[candidate].pool].pool.fault().is_none();
         let suits = usable
             && alternative.suits(&device.facts, self.budget).map_err(|reason| match *self.budget {
@@ -371,7 +379,7 @@ fn reached<'a>(slice: &'a Slice, features: DeviceFeatures, node: &NodeInfo) -> O
 }
 
 fn tolerated(taints: &[DeviceTaint], tolerations: &[DeviceToleration]) -> bool {
-    let harmful = taints.iter().filter(|taint| taint.effect != "None");
+    let harmful = taints.iter().filter(|taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute"));
     harmful.into_iter().all(|taint| tolerations.iter().any(|toleration| tolerates(toleration, taint)))
 }
 
