@@ -312,3 +312,44 @@ async fn the_stock_kubectl_works_with_them() {
     assert!(kubectl.ok("delete -f definition.json --timeout=20s").await.contains("deleted"));
     kubectl.refused("get wd").await;
 }
+
+#[tokio::test]
+async fn a_field_selector_follows_changes_among_many_objects() {
+    let admin = defined().await;
+    for number in 0..300 {
+        let color = if number % 100 == 0 { "blue" } else { "red" };
+        admin.post(WIDGETS, widget(&format!("w{number}"), json!({"color": color}))).await.ok();
+    }
+    let blue = async |path: &str| {
+        let list = admin.get(&format!("{path}?fieldSelector=spec.color%3Dblue")).await.ok();
+        list["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|item| item["metadata"]["name"].clone())
+            .collect::<Value>()
+    };
+    assert_eq!(blue(WIDGETS).await, json!(["w0", "w100", "w200"]));
+    for (name, color) in [("w100", "red"), ("w17", "blue")] {
+        let patch = json!({"spec": {"color": color}}).to_string();
+        admin
+            .call(Method::PATCH, &format!("{WIDGETS}/{name}"), "application/merge-patch+json", patch)
+            .await
+            .ok();
+    }
+    admin.delete(&format!("{WIDGETS}/w0")).await.ok();
+    admin.post(&WIDGETS.replace("default", "kube-system"), widget("a", json!({"color": "blue"}))).await.ok();
+    assert_eq!(blue(WIDGETS).await, json!(["w17", "w200"]));
+    assert_eq!(blue("/apis/example.com/v1/widgets").await, json!(["w17", "w200", "a"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_metrics_of_a_crd_go_with_it() {
+    let admin = defined().await;
+    admin.post(WIDGETS, widget("a", json!({"color": "red"}))).await.ok();
+    let has_series = async || String::from_utf8_lossy(&admin.get("/metrics").await.bytes).contains("widgets");
+    assert!(has_series().await);
+    admin.delete(&format!("{DEFINITIONS}/widgets.example.com")).await.ok();
+    tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+    assert!(!has_series().await);
+}

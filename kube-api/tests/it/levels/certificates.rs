@@ -26,7 +26,7 @@ fn certificate(key: &KeyPair, is_ca: IsCa, start: i64) -> String {
 
 #[tokio::test]
 async fn a_bundle_holds_cas_under_the_name_of_its_signer() {
-    let (server, key) = (server(V1_37).await, KeyPair::generate().unwrap());
+    let (server, key) = (server(V1_37).await, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let ca = certificate(&key, IsCa::Ca(BasicConstraints::Unconstrained), 0);
     let admin = admin(&server);
     let post = async |name: &str, pem: &str| {
@@ -74,7 +74,7 @@ async fn request(server: &kube_api::ApiServer, key: &KeyPair) -> Value {
 #[tokio::test]
 async fn a_node_asks_for_what_its_own_pods_mount() {
     let server = server(V1_37).await;
-    let request = request(&server, &KeyPair::generate().unwrap()).await;
+    let request = request(&server, &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).await;
     let node = |name| caller(&server, name, &["system:nodes"]);
     refused(
         &node("system:node:m").send("POST", REQUESTS, request.clone()).await,
@@ -104,7 +104,7 @@ async fn a_node_asks_for_what_its_own_pods_mount() {
 
 #[tokio::test]
 async fn a_signer_answers_once_with_a_certificate_for_the_key() {
-    let (server, key) = (server(V1_37).await, KeyPair::generate().unwrap());
+    let (server, key) = (server(V1_37).await, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     admin(&server).send("POST", REQUESTS, request(&server, &key).await).await.ok();
     let issued = |key: &KeyPair, start: i64| {
         let at = |seconds| Timestamp::from_second(start + seconds).unwrap().to_string();
@@ -122,7 +122,13 @@ async fn a_signer_answers_once_with_a_certificate_for_the_key() {
         "not permitted",
     );
     refused(
-        &admin.send("PATCH", &status, issued(&KeyPair::generate().unwrap(), now)).await,
+        &admin
+            .send(
+                "PATCH",
+                &status,
+                issued(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), now),
+            )
+            .await,
         422,
         "public key",
     );

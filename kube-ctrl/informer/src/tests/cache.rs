@@ -65,6 +65,15 @@ fn indexes_follow_changes() {
     assert!(informer.by_index("uid", "2").is_empty());
 }
 
+#[test]
+fn the_rarest_index_key_gives_the_candidates() {
+    let informer = Informer::<Pod>::default();
+    informer.index("uid", |pod| pod.metadata.uid.clone().into_iter().collect());
+    informer.replace(vec![pod("a", "1", 1), pod("b", "1", 2), pod("c", "2", 3)], 3);
+    let count = |words: [&str; 2]| informer.by_rarest("uid", &words.map(String::from)).len();
+    assert_eq!([["1", "1"], ["1", "2"], ["1", "3"]].map(count), [2, 1, 0]);
+}
+
 proptest! {
     /// Whatever the order in which the answers to our creates and the watch's events arrive, every pod is counted
     /// exactly once as soon as its create was answered: a set can therefore never create too many.

@@ -21,7 +21,7 @@ pub(super) const PROJECTION: &[Line] = &[
     ("", With(one_selection)),
     ("", When(|it| has(it, "name"), BY_NAME)),
     ("signerName", Text(signer_name)),
-    ("labelSelector", With(|errors, selector, path| _ = label_selector(errors, selector, path))),
+    ("labelSelector", With(label_selector)),
     ("path", Named(formats::file)),
 ];
 const BY_NAME: &[Line] = &[
