@@ -144,7 +144,8 @@ where
         let _ = tokio::time::timeout(elector.candidate.retry_period, &mut work).await;
     }
     if ended != Ended::Lost {
-        elector.release().await;
+        // An API server that does not answer must not hold up the exit: the Lease then expires by itself.
+        let _ = tokio::time::timeout(elector.candidate.retry_period, elector.release()).await;
     }
     Ok(ended)
 }

@@ -35,16 +35,18 @@ pub(super) async fn firewall(Patient { flags, runs, .. }: &Patient) -> Vec<Findi
 /// Ports are the administrator's to open, and matter only if there are other machines.
 fn for_others(finding: &Firewall, flags: &Flags) -> Option<Finding> {
     let (Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. }) = finding else { return None };
-    let (api, kubelet, pods) = (flags.secure_port, flags.kubelet_port, flags.cluster_cidr);
+    let ports = [flags.secure_port, flags.kubelet_port, flags.ingress_http_port, flags.ingress_https_port];
+    let ports: Vec<_> = ports.iter().filter(|port| **port != 0).map(u16::to_string).collect();
+    let (ufw, firewalld, pods) = (ports.join(","), ports.join("/tcp,"), flags.cluster_cidr);
     let commands = match firewall.as_str() {
-        "ufw" => format!("ufw allow {api},{kubelet}/tcp; ufw allow 8472/udp"),
+        "ufw" => format!("ufw allow {ufw}/tcp; ufw allow 8472/udp"),
         "firewalld" => format!(
-            "firewall-cmd --permanent --add-port={{{api}/tcp,{kubelet}/tcp,8472/udp}}; \
+            "firewall-cmd --permanent --add-port={{{firewalld}/tcp,8472/udp}}; \
              firewall-cmd --permanent --zone=trusted --add-source={pods}; firewall-cmd --reload"
         ),
         _ => return None,
     };
-    Some(Finding::ok(format!("before other machines join: {commands}")))
+    Some(Finding::ok(format!("for other machines: {commands}")))
 }
 
 pub(super) fn ports(Patient { flags, runs, is_worker, .. }: &Patient) -> Vec<Finding> {
