@@ -60,7 +60,8 @@ pub struct Config {
     /// Watches without `timeoutSeconds` end after a random time between this and twice this. Default: 30 min.
     pub min_watch_timeout: Duration,
     /// Bytes of recent changes kept per kind, so that watches can start in the past; all but the last 100 go after five to ten
-    /// minutes. Of events, and with `pack_objects`, a sixteenth is kept and the rest read from the store's history. Default: 8 MiB.
+    /// minutes. Of events, and with `pack_objects`, a sixteenth is kept and the rest read from the store's history. A kind whose objects
+    /// take more than this keeps a sixteenth of their size, at least. Default: 8 MiB.
     pub watch_ring_bytes: usize,
     /// Whether the watch cache compresses objects that have not changed lately. One that is like others then takes a third or less, and
     /// about a microsecond longer to read. A store in the same process

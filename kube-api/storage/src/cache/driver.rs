@@ -9,7 +9,7 @@ use kube_api_schema::dated::Dated;
 use kube_api_schema::error::{Error, Result};
 use kube_store::{Revision, Store, StoreExt, WatchProgress};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -17,7 +17,7 @@ use super::converted::Source;
 use super::entry::Entry;
 use super::feed::Queue;
 use super::filter::Filter;
-use super::past::AT_HAND;
+use super::past::{AT_HAND, NARROW_REPLAYS};
 use super::state::{Sizes, Start, State};
 use super::watcher::Watcher;
 use crate::config::Config;
@@ -53,6 +53,7 @@ pub(super) struct Shared {
     /// Bytes of changes that are kept here, and that may be read from the store for a watch.
     pub(super) ring_bytes: usize,
     pub(super) replay_bytes: usize,
+    pub(super) narrow_replays: Semaphore,
     queue: Queue,
     pub(super) bookmark_interval: Duration,
     waits: Spread,
@@ -222,6 +223,7 @@ impl Shared {
             is_hollow,
             ring_bytes: config.watch_ring_bytes / if replays { AT_HAND } else { 1 },
             replay_bytes: if replays { config.watch_ring_bytes } else { 0 },
+            narrow_replays: Semaphore::new(NARROW_REPLAYS),
             queue: Queue { changes: config.watch_queue, bytes: config.watch_queue_bytes },
             bookmark_interval: config.bookmark_interval,
             waits: Spread::new(WAITS, MICRO),

@@ -50,15 +50,14 @@ impl Fields {
         filter: &Filter,
         all: impl ExactSizeIterator<Item = &'a Arc<Entry>>,
     ) -> Option<impl Iterator<Item = &Bytes>> {
-        let exact =
-            filter.fields.requirements.iter().find(|wanted| wanted.equal).filter(|_| all.len() > FEW)?;
-        if self.0.iter().all(|index| index.field != exact.field) {
-            let (kind, field) = (Arc::clone(&filter.kind), exact.field.clone());
+        let (field, value) = filter.exact_field().filter(|_| all.len() > FEW)?;
+        if self.0.iter().all(|index| index.field != field) {
+            let (kind, field) = (Arc::clone(&filter.kind), field.to_owned());
             let index = Index { kind, field, hasher: RandomState::new(), keys: BTreeSet::new() };
             self.0.push(Index { keys: all.map(|entry| index.row(entry)).collect(), ..index });
         }
-        let index = self.0.iter().find(|index| index.field == exact.field)?;
-        let value = index.hasher.hash_one(exact.value.as_str());
+        let index = self.0.iter().find(|index| index.field == field)?;
+        let value = index.hasher.hash_one(value);
         let rows = index.keys.range((value, filter.prefix.clone())..);
         Some(rows.take_while(move |(hash, _)| *hash == value).map(|(_, key)| key))
     }

@@ -56,6 +56,12 @@ impl Filter {
         }
     }
 
+    /// A field and the one value that it must have.
+    pub(super) fn exact_field(&self) -> Option<(&str, &str)> {
+        let exact = self.fields.requirements.iter().find(|wanted| wanted.equal)?;
+        Some((&exact.field, &exact.value))
+    }
+
     /// Whether both select the same objects of one cache.
     pub(super) fn is(&self, other: &Self) -> bool {
         (&self.prefix, &self.labels, &self.fields) == (&other.prefix, &other.labels, &other.fields)

@@ -17,6 +17,9 @@ use super::watcher::{Delivery, Watcher};
 
 /// Which part of its budget for changes such a cache keeps itself.
 pub(super) const AT_HAND: usize = 16;
+/// How many watches of one field value may read the store's history at once. Each reads all changes of the resource, and after a restart
+/// every kubelet has dozens: the others are told to list again, which the field index makes cheap.
+pub(super) const NARROW_REPLAYS: usize = 2;
 
 impl Cache {
     /// Begins a watch after a revision, with what the store knows of the changes that are no longer here.
@@ -25,22 +28,36 @@ impl Cache {
             Err(expired @ Error::Expired(_)) if self.0.replay_bytes > 0 => expired,
             other => return other,
         };
+        let held = self.0.state.lock().held();
+        let (room, _permit) = match filter.exact_field() {
+            Some(_) if held > 0 => match self.0.narrow_replays.try_acquire() {
+                Ok(permit) => (self.0.replay_bytes, Some(permit)),
+                Err(_) => return Err(expired),
+            },
+            _ => (self.0.replay_bytes.max(held), None),
+        };
         let mut watcher = self.watch(filter.clone(), Start::Now, bookmarks)?;
         // A change, since the store tells of nothing else by itself. Those after the watcher's start it gets anyway.
         let last = self.0.state.lock().history.last();
         let Some(last) = last.filter(|last| *last > after) else { return Err(expired) };
-        let replay = self.replay(&filter, after, last);
+        let replay = self.replay(&filter, after, last, room);
         let mut missed = tokio::time::timeout(READY_WITHIN, replay).await.ok().flatten().ok_or(expired)?;
         missed.retain(|delivery| delivery.revision() <= watcher.revision);
         watcher.begin_with(missed);
         Ok(watcher)
     }
 
-    /// The changes after a revision up to `last`; `None` if the store has forgotten them or they are beyond the budget.
-    async fn replay(&self, filter: &Filter, after: Revision, last: Revision) -> Option<VecDeque<Delivery>> {
+    /// The changes after a revision up to `last`; `None` if the store has forgotten them or they take more bytes than `room`.
+    async fn replay(
+        &self,
+        filter: &Filter,
+        after: Revision,
+        last: Revision,
+        mut room: usize,
+    ) -> Option<VecDeque<Delivery>> {
         let request = WatchRequest::prefix(self.0.prefix.clone()).from_revision(after + 1).with_prev();
         let mut stream = self.0.store.watch(request).await.ok()?;
-        let (mut missed, mut room, mut revision) = (VecDeque::new(), self.0.replay_bytes, after);
+        let (mut missed, mut revision) = (VecDeque::new(), after);
         while revision < last {
             let response = stream.next().await?.ok()?;
             revision = response.revision;

@@ -21,6 +21,7 @@ use super::fields::Fields;
 use super::filter::Filter;
 use super::history::History;
 use super::lent::Lent;
+use super::past::AT_HAND;
 use super::tally::Tally;
 use super::watcher::{Delivery, Watcher};
 
@@ -189,7 +190,13 @@ impl State {
         let reach = self.audience.tell(&change);
         self.counts.cut += reach.cut as u64;
         self.crowd.store(reach.told, Ordering::Relaxed);
+        let budget = budget.max(self.held() / AT_HAND);
         self.history.push(change, budget, packing(&mut self.objects, &mut self.packer));
+    }
+
+    /// The bytes that a list of everything takes from here. The longer that takes, the further back its watch has to start.
+    pub(super) fn held(&self) -> usize {
+        if self.is_hollow { 0 } else { self.tally.bytes }
     }
 
     /// Forgets the changes that are old.

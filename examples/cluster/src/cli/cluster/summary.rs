@@ -2,11 +2,14 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
-use kube::Client;
-use kube::api::{DynamicObject, ListParams};
+use kube::api::{DynamicObject, ListParams, ObjectList};
+use kube::{Client, ResourceExt};
 
 use super::{Flags, Runtime, Store, objects};
 use crate::cli::{Failure, machine};
+
+/// How many names of many are shown.
+const SHOWN: u8 = 8;
 
 /// The first line: what is about to run.
 pub(super) fn greeting(flags: &Flags) -> String {
@@ -24,21 +27,20 @@ pub(super) fn greeting(flags: &Flags) -> String {
 
 /// What runs, and what to try next.
 pub(super) async fn summary(flags: &Flags, client: &Client) -> Result<String, Failure> {
-    let all = ListParams::default();
-    let nodes = objects::all::<Node>(client).list(&all).await?.items;
-    let pods = objects::all::<Pod>(client).list(&all).await?.items;
-    let services = objects::namespaced::<Service>(client, "default").list(&all).await?.items;
-    let name = |object: &DynamicObject| object.metadata.name.clone().unwrap_or_default();
+    let first = ListParams::default().limit(SHOWN.into());
+    let nodes = objects::all::<Node>(client).list(&first).await?;
+    let pods = objects::all::<Pod>(client).list(&first).await?;
+    let services = objects::namespaced::<Service>(client, "default").list(&first).await?.items;
     let mut text = String::from("\n");
     let _ = writeln!(text, "  version   {}", client.apiserver_version().await?.git_version);
-    let _ = writeln!(text, "  nodes     {}", list(&nodes.iter().map(name).collect()));
-    let _ = writeln!(text, "  pods      {}", list(&pods.iter().map(name).collect()));
+    let _ = writeln!(text, "  nodes     {}", page(&nodes));
+    let _ = writeln!(text, "  pods      {}", page(&pods));
     for service in &services {
         let spec = &service.data["spec"];
         let ports = spec["ports"].as_array().into_iter().flatten();
         let ports: Vec<_> = ports.map(|port| port["port"].to_string()).collect();
         let address = spec["clusterIP"].as_str().unwrap_or_default();
-        let _ = writeln!(text, "  service   {} at {address}, port {}", name(service), ports.join(", "));
+        let _ = writeln!(text, "  service   {} at {address}, port {}", service.name_any(), ports.join(", "));
     }
     let image = match flags.runtime() {
         Runtime::Cri(_) => "IMAGE",
@@ -65,8 +67,17 @@ pub(super) fn what_stays(flags: &Flags) -> &'static str {
 
 /// Names, separated by commas; the first few of many.
 pub(super) fn list(names: &BTreeSet<String>) -> String {
-    let shown: Vec<_> = names.iter().take(8).map(String::as_str).collect();
-    match names.len() {
+    some(names, 0)
+}
+
+fn page(page: &ObjectList<DynamicObject>) -> String {
+    let more = page.metadata.remaining_item_count.and_then(|more| more.try_into().ok());
+    some(&page.iter().map(ResourceExt::name_any).collect(), more.unwrap_or(0))
+}
+
+fn some(names: &BTreeSet<String>, more: usize) -> String {
+    let shown: Vec<_> = names.iter().take(SHOWN.into()).map(String::as_str).collect();
+    match names.len() + more {
         0 => "none".into(),
         n if n > shown.len() => format!("{}, … ({n})", shown.join(", ")),
         _ => shown.join(", "),

@@ -87,6 +87,32 @@ async fn a_past_that_is_forgotten_or_too_long_has_expired() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn narrow_watches_list_again_while_others_read_the_past() {
+    let store = Arc::new(MemoryStore::new());
+    let (packed, wide) = cache(&store, FRUGAL[1], 64 << 10).await;
+    let narrow = Filter { fields: FieldSelector::parse("metadata.name=a").unwrap(), ..wide.clone() };
+    packed.wait_for(churn(&store, &mut fastrand::Rng::with_seed(2), 60).await).await.unwrap();
+    let others = packed.0.narrow_replays.acquire_many(super::NARROW_REPLAYS.try_into().unwrap()).await;
+    assert!(matches!(packed.watch_after(narrow.clone(), 2, false).await, Err(Error::Expired(_))));
+    assert!(packed.watch_after(wide, 2, false).await.is_ok());
+    drop(others);
+    assert!(packed.watch_after(narrow, 2, false).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_history_grows_with_the_objects() {
+    let store = Arc::new(MemoryStore::new());
+    let (full, some) = cache(&store, ("secrets", false), 1).await;
+    let mut last = 0;
+    for number in 0..320 {
+        last = store.put(format!("/x/{number}"), json!({"b": "b".repeat(2000)}).to_string()).await.unwrap();
+    }
+    full.wait_for(last).await.unwrap();
+    let starts = |back: Revision| full.watch(some.clone(), Start::After(last - back), false).is_ok();
+    assert_eq!([10, 30].map(starts), [true, false]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_hollow_cache_holds_nothing_and_a_packed_one_no_whole_bytes() {
     let store = Arc::new(MemoryStore::new());
     let mut all = Vec::new();
