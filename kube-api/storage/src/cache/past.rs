@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use futures::StreamExt;
 use kube_api_schema::error::{Error, Result};
 use kube_store::{Revision, WatchRequest};
+use tokio::sync::SemaphorePermit;
 
 use super::change::Change;
 use super::driver::{Cache, READY_WITHIN};
@@ -28,14 +29,7 @@ impl Cache {
             Err(expired @ Error::Expired(_)) if self.0.replay_bytes > 0 => expired,
             other => return other,
         };
-        let held = self.0.state.lock().held();
-        let (room, _permit) = match filter.exact_field() {
-            Some(_) if held > 0 => match self.0.narrow_replays.try_acquire() {
-                Ok(permit) => (self.0.replay_bytes, Some(permit)),
-                Err(_) => return Err(expired),
-            },
-            _ => (self.0.replay_bytes.max(held), None),
-        };
+        let Some((room, _permit)) = self.room(&filter) else { return Err(expired) };
         let mut watcher = self.watch(filter.clone(), Start::Now, bookmarks)?;
         // A change, since the store tells of nothing else by itself. Those after the watcher's start it gets anyway.
         let last = self.0.state.lock().history.last();
@@ -45,6 +39,20 @@ impl Cache {
         missed.retain(|delivery| delivery.revision() <= watcher.revision);
         watcher.begin_with(missed);
         Ok(watcher)
+    }
+
+    /// How many bytes a replay may read; `None` if listing again is cheaper.
+    fn room(&self, filter: &Filter) -> Option<(usize, Option<SemaphorePermit<'_>>)> {
+        let (held, at_hand) = {
+            let state = self.0.state.lock();
+            (state.held(), state.history.bytes)
+        };
+        if held == 0 || filter.exact_field().is_none() {
+            return Some((self.0.replay_bytes.max(held), None));
+        }
+        // It would have to read more than what is at hand.
+        let room = Some(self.0.replay_bytes).filter(|room| *room > at_hand)?;
+        Some((room, Some(self.0.narrow_replays.try_acquire().ok()?)))
     }
 
     /// The changes after a revision up to `last`; `None` if the store has forgotten them or they take more bytes than `room`.

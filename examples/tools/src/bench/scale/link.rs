@@ -70,6 +70,10 @@ impl Link {
         let answer = self.sender().await?.send_request(request.body(Full::new(body))?).await?;
         if answer.status() == StatusCode::TOO_MANY_REQUESTS || answer.status().is_server_error() {
             self.ledger.refused.update(|count| count + 1);
+            // As client-go; the last second is the caller's.
+            let retry_after = answer.headers().get(header::RETRY_AFTER);
+            let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+            sleep(Duration::from_secs(seconds.unwrap_or(1).saturating_sub(1))).await;
             return Err(format!("{path}: {}", answer.status()).into());
         }
         Ok(answer)
