@@ -104,8 +104,10 @@ pub struct Config {
     pub kubelet_port: u16,
     /// Whether that server also answers those whom the API server knows (TokenReview) and allows (SubjectAccessReview); default false.
     pub webhook_auth: bool,
-    /// Version to report, `v…`; default the level of the API that is spoken.
+    /// Version to report, `v…`; default 1.35, which suits every API server.
     pub version: String,
+    /// Whether the API server's version is reported in its place, for a cluster of one binary whose level can be raised; default false.
+    pub reports_server_version: bool,
     /// Time between two renewals of the Lease; default 10 s.
     pub lease_renew: Duration,
     /// How long a Lease lasts; default 40 s.
@@ -202,6 +204,7 @@ impl Default for Config {
             kubelet_port: 10250,
             webhook_auth: false,
             version: "v1.35.0".to_owned(),
+            reports_server_version: false,
             lease_renew: Duration::from_secs(10),
             lease_duration: Duration::from_secs(40),
             status_check: Duration::from_secs(10),

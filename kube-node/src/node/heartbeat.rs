@@ -133,6 +133,7 @@ impl Heartbeat {
 
     /// Reports the status when it changed or the last report is old; whether the node is ready.
     async fn one_status(&self, told: &mut Option<NodeStatus>, last: &mut Instant) -> Result<bool> {
+        let is_due = told.is_none() || last.elapsed() >= self.config.status_report;
         let old = match told.take() {
             Some(old) => old,
             None => self.in_time(self.register()).await?.status.unwrap_or_default(),
@@ -140,7 +141,13 @@ impl Heartbeat {
         let begun = *self.attached.begun().borrow();
         let measured = self.measure().await;
         let begun = measured.volumes_in_use.as_ref().map_or(0, |_| begun);
-        let status = object::status(&self.config, &self.machine, &measured, &old, self.clock.now());
+        let mut status = object::status(&self.config, &self.machine, &measured, &old, self.clock.now());
+        if let Some(info) = status.node_info.as_mut().filter(|_| self.config.reports_server_version) {
+            info.kubelet_version = match old.node_info.as_ref().filter(|_| !is_due) {
+                Some(known) => known.kubelet_version.clone(),
+                None => self.in_time(self.client.apiserver_version()).await?.git_version,
+            };
+        }
         let same = object::without_heartbeats(&old) == object::without_heartbeats(&status);
         if same && last.elapsed() < self.config.status_report {
             *told = Some(old);

@@ -99,7 +99,7 @@ fn container_status(
 ) -> ApiContainerStatus {
     let name = container.name();
     let latest = input.observed.latest(name);
-    if let Some(kept) = kept(input, name) {
+    if let Some(kept) = kept(input, name).or_else(|| forgotten(input, name)) {
         return kept;
     }
     let (mut state, waits) = state_of(input, container, latest, facts);
@@ -184,6 +184,17 @@ fn kept(input: &Input<'_>, name: &str) -> Option<ApiContainerStatus> {
         told.state.as_ref().is_some_and(|state| state.running.is_some()) && id.ends_with(&ended.id.0)
     };
     told.find(of_ended).cloned()
+}
+
+/// How a container of a pod that is over has ended, if the runtime has lost it since: by a reboot, or by garbage collection.
+fn forgotten(input: &Input<'_>, name: &str) -> Option<ApiContainerStatus> {
+    let status =
+        input.pod.status.as_ref().filter(|old| says_over(old) && input.observed.latest(name).is_none())?;
+    let all =
+        [&status.init_container_statuses, &status.container_statuses, &status.ephemeral_container_statuses];
+    let has_ended =
+        |told: &&ApiContainerStatus| told.state.as_ref().is_some_and(|state| state.terminated.is_some());
+    all.into_iter().flatten().flatten().find(|told| told.name == name).filter(has_ended).cloned()
 }
 
 /// Digest references read `repository@sha256:…`; plain ids stay.

@@ -43,3 +43,17 @@ fn containers_that_never_had_their_turn_stay_waiting() {
     assert_eq!(reasons(two(), &[1]), ["1", "PodInitializing", "PodInitializing"]);
     assert_eq!(reasons(two(), &[0, 0]), ["0", "0", "137"]);
 }
+
+#[test]
+fn a_pod_that_is_over_keeps_the_ends_of_containers_that_the_runtime_has_lost() {
+    let app = json!({"name": "app", "image": "i", "imageID": "", "ready": false, "restartCount": 2, "state": {"terminated": {"exitCode": 143}}});
+    let status = json!({"phase": "Failed", "reason": "Evicted", "containerStatuses": [app]});
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "app"}]}, "status": status});
+    let pod = serde_json::from_value(pod).expect("a pod");
+    let (containers, observed) = (&containers(&pod), &Observed::new(Vec::new(), Vec::new()));
+    let (memory, now) = (&Memory::default(), Timestamp::UNIX_EPOCH);
+    let input = Input { pod: &pod, containers, observed, memory, now };
+    let facts = NodeFacts { node_ips: Vec::new(), runtime: "r".to_owned() };
+    let status = compute(&input, Wish::Stop { deadline: now }, true, &facts);
+    assert_eq!(json!(status.container_statuses), json!([app]));
+}

@@ -114,6 +114,7 @@ impl KubeletFlags {
             cluster_dns: if read.cluster_dns.is_empty() { was.cluster_dns } else { read.cluster_dns.clone() },
             system_log_dir: read.system_log_dir.clone().and(was.system_log_dir),
             node_name: was.node_name,
+            reports_server_version: was.reports_server_version,
             node_ips: was.node_ips,
             labels: was.labels,
             cluster_domain: was.cluster_domain,

@@ -22,8 +22,6 @@ use crate::cli::{Failure, demo_image, machine, rights, volumes};
 
 /// Rules of Services that wait for so long to be applied are a reason for load balancers to send traffic elsewhere; upstream's value.
 const HEALTH_PATIENCE: Duration = Duration::from_secs(60);
-/// How long the start of a node waits to hear the cluster's version.
-const VERSION_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) async fn start(
     flags: &Flags,
@@ -49,7 +47,6 @@ pub(super) async fn start(
         let Server::Inside(cluster) = &control_plane.api else { break };
         let mut config = agent_config(&flags.data_dir, &format!("fake-{n}"), IpAddr::from([192, 0, 2, 1]));
         (config.files, config.seed, config.labels) = (Files::Skip, n as u64 + 1, has_folders());
-        follow_version(&mut config, &control_plane.admin()).await;
         cluster
             .add_node(Node::with_config(Arc::new(FakeRuntime::new(Clock::system(), Vec::new())), config))
             .await?;
@@ -181,15 +178,9 @@ pub(super) fn agent_config(data_dir: &Path, node: &str, ip: IpAddr) -> kube_node
         root_dir: data_dir.join("kubelet"),
         log_dir: data_dir.join("logs"),
         node_ips: vec![ip],
+        reports_server_version: true,
         static_pod_validator: Some(crate::cli::pod_validation::validate),
         ..kube_node::Config::default()
-    }
-}
-
-/// Has a node report the version that the cluster serves. If no API server answers yet, it stays the oldest, which suits every one.
-pub(super) async fn follow_version(config: &mut kube_node::Config, client: &Client) {
-    if let Ok(Ok(served)) = tokio::time::timeout(VERSION_PATIENCE, client.apiserver_version()).await {
-        config.version = served.git_version;
     }
 }
 
@@ -197,11 +188,10 @@ pub(super) async fn run_agent(
     flags: &Flags,
     control_plane: &ControlPlane,
     runtime: Arc<dyn Seam>,
-    mut config: kube_node::Config,
+    config: kube_node::Config,
     parts: &mut Parts,
 ) -> Result<&'static str, Failure> {
     let client = control_plane.client(&format!("system:node:{}", config.node_name), &["system:nodes"]);
-    follow_version(&mut config, &client).await;
     let (name, is_served) = (config.node_name.clone(), config.kubelet_port > 0);
     let mut agent = Agent::new(client, runtime, Vec::new(), Clock::system(), config)?
         .with_local_volumes(super::storage::local(flags));

@@ -14,7 +14,7 @@ use super::discover;
 use super::joined::Joined;
 use super::servers::Servers;
 use crate::cli::Failure;
-use crate::cli::cluster::node::{Clients, agent_config, around, follow_version};
+use crate::cli::cluster::node::{Clients, agent_config, around};
 use crate::cli::cluster::{Part, Parts, Runtime, dns, host, ingress, pod_network, storage, virtual_ips};
 use crate::cli::node_role::serve_kubelet_as;
 use crate::cli::progress::Progress;
@@ -53,7 +53,6 @@ pub(super) async fn start(
     if flags.runtime() == Runtime::Fake {
         config.files = Files::Skip;
     }
-    follow_version(&mut config, &client).await;
     let agent = Agent::new(client.clone(), runtime, Vec::new(), Clock::system(), config)?;
     let agent = host::with_graceful_shutdown(agent.with_local_volumes(storage::local(&flags)), &flags);
     serve(joined, dir, &agent, client.clone(), parts).await?;
