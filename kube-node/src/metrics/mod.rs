@@ -26,6 +26,8 @@ pub(crate) enum Metric {
     Operations,
     OperationErrors,
     OperationDuration,
+    UserNamespaced,
+    UserNamespacedErrors,
 }
 
 /// Upper bounds in seconds, for what may take minutes.
@@ -36,7 +38,7 @@ const OPERATION: &str = "operation_type";
 type Row = (Metric, &'static str, &'static str, &'static str, &'static [f64]);
 
 #[rustfmt::skip]
-const TABLE: [Row; 9] = [
+const TABLE: [Row; 11] = [
     (Metric::CgroupManager, "kubelet_cgroup_manager_duration_seconds", OPERATION, "Time of cgroup operations", DEFAULT_BUCKETS),
     (Metric::Evictions, "kubelet_evictions", "eviction_signal", "Pods evicted", &[]),
     (Metric::PodStart, "kubelet_pod_start_duration_seconds", "", "Time from first seeing a pod until it runs", SLOW_BUCKETS),
@@ -46,6 +48,8 @@ const TABLE: [Row; 9] = [
     (Metric::Operations, "kubelet_runtime_operations_total", OPERATION, "Runtime operations", &[]),
     (Metric::OperationErrors, "kubelet_runtime_operations_errors_total", OPERATION, "Runtime operations that failed", &[]),
     (Metric::OperationDuration, "kubelet_runtime_operations_duration_seconds", OPERATION, "Time of runtime operations", SLOW_BUCKETS),
+    (Metric::UserNamespaced, "kubelet_started_user_namespaced_pods_total", "", "Pods with a user namespace that were started", &[]),
+    (Metric::UserNamespacedErrors, "kubelet_started_user_namespaced_pods_errors_total", "", "Errors in starting them", &[]),
 ];
 
 #[derive(Debug, Default)]

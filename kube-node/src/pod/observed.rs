@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{ResourceRequirements, ResourceStatus};
 use vecmap::VecMap;
 
 use super::{backoff::Backoff, names, resize::Refusal};
-use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxState, SandboxStatus};
+use crate::seam::{ContainerId, ContainerState, ContainerStatus, ContainerUser, SandboxState, SandboxStatus};
 
 /// Sandboxes and containers of a pod, newest first.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -207,6 +207,10 @@ pub(crate) struct Memory {
     pub(crate) replaced: BTreeSet<ContainerId>,
     /// The resources that running containers have.
     pub(crate) given: VecMap<ContainerId, ResourceRequirements>,
+    /// Who containers run as, if the runtime says.
+    pub(crate) users: VecMap<ContainerId, Option<ContainerUser>>,
+    /// Whether the runtime has recursive read-only mounts; asked only for a pod that wants them if possible.
+    pub(crate) is_recursive: Option<bool>,
     /// Why running containers could not get others.
     pub(crate) resize_error: Option<String>,
     /// Why a resize that the API server knows of has to wait.

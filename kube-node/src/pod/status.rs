@@ -1,5 +1,7 @@
 //! Computes a pod's status.
 
+mod details;
+
 use std::net::IpAddr;
 
 use jiff::Timestamp;
@@ -137,6 +139,8 @@ fn container_status(
         resources: shown.map(|c| resize::shown(input, container, c)),
         allocated_resources: shown.and_then(|_| container.spec.resources.as_ref()?.requests.clone()),
         allocated_resources_status: devices(input, name),
+        user: shown.and_then(|c| input.memory.users.get(&c.id)?.as_ref()).map(details::user),
+        volume_mounts: details::mounts(&container.spec, input.memory.is_recursive == Some(true)),
         ..ApiContainerStatus::default()
     }
 }

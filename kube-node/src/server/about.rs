@@ -1,4 +1,4 @@
-//! The `/pods` and `/configz` endpoints.
+//! The `/pods`, `/runningpods` and `/configz` endpoints.
 
 use std::time::Duration;
 
@@ -6,11 +6,29 @@ use serde_json::{Value, json};
 
 use crate::agent::PodTable;
 use crate::config::Config;
+use crate::seam::{
+    ContainerFilter, ContainerState, PodRef, Runtime, SandboxFilter, SandboxState, SandboxStatus,
+};
 
 /// The pods that the node has been given, static ones too, as a `PodList`.
 pub(super) fn pods(table: &PodTable) -> Value {
-    let pods = table.all();
-    json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.iter().map(|pod| &**pod).collect::<Vec<_>>()})
+    list(table.all().iter().map(|pod| json!(**pod)))
+}
+
+/// The pods that the runtime has a ready sandbox for, with no more than it knows of them.
+pub(super) async fn running_pods(runtime: &dyn Runtime) -> crate::Result<Value> {
+    let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
+    let containers = runtime.containers(&ContainerFilter::default()).await?;
+    let pod = |SandboxStatus { id, pod: PodRef { namespace, name, uid }, .. }: &SandboxStatus| {
+        let running = containers.iter().filter(|c| c.sandbox == *id && c.state == ContainerState::Running);
+        let running: Value = running.map(|c| json!({"name": c.name, "image": c.image})).collect();
+        json!({"metadata": {"namespace": namespace, "name": name, "uid": uid}, "spec": {"containers": running}})
+    };
+    Ok(list(sandboxes.iter().filter(|sandbox| sandbox.state == SandboxState::Ready).map(pod)))
+}
+
+fn list(pods: impl Iterator<Item = Value>) -> Value {
+    json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.collect::<Value>()})
 }
 
 /// The settings in force, as a `KubeletConfiguration`.

@@ -10,7 +10,7 @@
 //! | `/stats/summary` | what the node, its pods, their containers and volumes use; with `only_cpu_and_memory=true` no more than that |
 //! | `/metrics/resource` | CPU and memory of the same as metrics, which autoscaling goes by |
 //! | `/metrics/cadvisor`, `/metrics`, `/metrics/probes` | more of containers, of the kubelet and of probes, for monitoring |
-//! | `/pods`, `/configz` | the node's pods as a `PodList`, and its settings as a `KubeletConfiguration` |
+//! | `/pods`, `/runningpods`, `/configz` | the node's pods and the runtime's as a `PodList`, and its settings as a `KubeletConfiguration` |
 //! | `/logs/` | the files of [`Config::system_log_dir`]; links that lead out of it are not followed |
 //!
 //! # Authentication and authorization
@@ -22,7 +22,7 @@
 //! | path | verb | subresource of `nodes` |
 //! |---|---|---|
 //! | `/metrics…`, `/stats/…`, `/logs/…` | `get` | `metrics`, `stats`, `log` |
-//! | `/pods`, `/configz` | `get` | `pods`, `configz`, or `proxy` |
+//! | `/pods`, `/runningpods`, `/configz` | `get` | `pods`, `configz`, or `proxy` |
 //! | `/containerLogs/…` | `get` | `proxy` |
 //! | `/exec/…`, `/attach/…`, `/portForward/…` | `create`, also for a WebSocket's GET | `proxy` |
 //!
@@ -201,6 +201,7 @@ impl KubeletServer {
                 stats::answer(page, &self.stats, &*self.runtime, &metrics).await
             }
             Route::Pods => agent.map_or_else(not_found, |agent| Ok(json(&about::pods(&agent.pods)))),
+            Route::RunningPods => about::running_pods(&*self.runtime).await.map(|pods| json(&pods)),
             Route::Configz => agent.map_or_else(not_found, |agent| Ok(json(&about::configz(&agent.config)))),
             Route::SystemLogs(path) => match agent.and_then(|agent| agent.config.system_log_dir.as_ref()) {
                 Some(folder) => system_logs::answer(folder, &path).await,

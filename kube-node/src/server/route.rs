@@ -13,6 +13,7 @@ pub(super) enum Route {
     Forward(PodPlace, Vec<(String, String)>),
     Stats(Page),
     Pods,
+    RunningPods,
     Configz,
     /// A path below the machine's log folder.
     SystemLogs(String),
@@ -50,7 +51,7 @@ impl Route {
             Self::Health | Self::Logs(..) => ("get", &["proxy"]),
             Self::Stats(Page::Summary(_)) => ("get", &["stats"]),
             Self::Stats(_) => ("get", &["metrics"]),
-            Self::Pods => ("get", &["pods", "proxy"]),
+            Self::Pods | Self::RunningPods => ("get", &["pods", "proxy"]),
             Self::Configz => ("get", &["configz", "proxy"]),
             Self::SystemLogs(_) => ("get", &["log"]),
             Self::Volume(_, Some(_)) => ("update", &["proxy"]),
@@ -65,6 +66,7 @@ impl Route {
         match (parts.as_slice(), method) {
             (["healthz"], &Method::GET) => Ok(Self::Health),
             (["pods"] | ["pods", ""], &Method::GET) => Ok(Self::Pods),
+            (["runningpods"] | ["runningpods", ""], &Method::GET) => Ok(Self::RunningPods),
             (["configz"], &Method::GET) => Ok(Self::Configz),
             (["logs", path @ ..], &Method::GET) => decoded(&path.join("/").replace('+', "%2B"))
                 .map(Self::SystemLogs)
@@ -200,6 +202,7 @@ mod tests {
             ("/stats/summary", "get stats"),
             ("/logs/pods/", "get log"),
             ("/pods", "get pods proxy"),
+            ("/runningpods/", "get pods proxy"),
             ("/containerLogs/a/b/c", "get proxy"),
             ("/exec/a/b/c?command=x", "create proxy"),
             ("/portForward/a/b", "create proxy"),

@@ -1,5 +1,6 @@
 //! The IDs of pods with a user namespace. A pod's range is noted in its directory, in upstream's file, and is free when that is removed. All of this blocks.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::{ops::Range, path::PathBuf};
 
 use kube_node_host::files;
@@ -12,6 +13,8 @@ use crate::{Error, Result};
 
 /// How many IDs a pod has. As many from 0 on are the host's own.
 const LENGTH: u32 = 1 << 16;
+/// Among so many ranges a pod's search begins, so that the IDs of a pod that has just gone are not given to the next.
+const SPREAD: u64 = 110;
 /// The range of a pod of which nothing runs.
 pub(super) const SIMULATED: IdRange = IdRange::new(LENGTH, LENGTH);
 /// Whose subordinate IDs pods get, if the machine has set some aside.
@@ -35,7 +38,7 @@ struct Mapping {
     length: u32,
 }
 
-/// The pod's range: the one that it has, or the first that is free.
+/// The pod's range: the one that it has, or a free one.
 pub(super) fn allocate(dirs: &PodDirs) -> Result<IdRange> {
     let _alone = CHOOSING.lock();
     if let Some(range) = read(dirs)? {
@@ -49,7 +52,8 @@ pub(super) fn allocate(dirs: &PodDirs) -> Result<IdRange> {
     let subordinate = ["/etc/subuid", "/etc/subgid"]
         .map(|file| std::fs::read_to_string(file).unwrap_or_default())
         .join("\n");
-    let range = choose(&subordinate, others.into_iter().flatten());
+    let skipped = BuildHasherDefault::<DefaultHasher>::default().hash_one(dirs.root()) % SPREAD;
+    let range = choose(&subordinate, others.into_iter().flatten(), skipped as usize);
     let range = range.ok_or_else(|| {
         Error::Failed("could not find an empty slot to allocate a user namespace".to_owned())
     })?;
@@ -73,8 +77,8 @@ fn read(dirs: &PodDirs) -> Result<Option<IdRange>> {
     Ok(note.map(|Note { uid_mappings: [mapping], .. }| IdRange::new(mapping.host_id, mapping.length)))
 }
 
-/// The first free range. `subordinate` has lines of subuid(5): pods get [`OWNER`]'s IDs, else any, and never those of another user's rootless containers.
-fn choose(subordinate: &str, pods: impl Iterator<Item = IdRange>) -> Option<IdRange> {
+/// The first free range after `skipped` ones, or else among them. `subordinate` has lines of subuid(5): pods get [`OWNER`]'s IDs, else any, and never those of another user's rootless containers.
+fn choose(subordinate: &str, pods: impl Iterator<Item = IdRange>, skipped: usize) -> Option<IdRange> {
     let entry = |line: &str| {
         let [name, first, count] = line.trim().split(':').collect::<Vec<_>>()[..] else { return None };
         let first: u64 = first.parse().ok()?;
@@ -87,8 +91,9 @@ fn choose(subordinate: &str, pods: impl Iterator<Item = IdRange>) -> Option<IdRa
     let (length, all) = (u64::from(LENGTH), 0..u64::from(u32::MAX));
     let Range { start, end } = own.into_iter().next().map_or(all.clone(), |(_, ids)| ids);
     let is_free = |first: &u64| taken.iter().all(|ids| ids.end <= *first || first + length <= ids.start);
-    let mut firsts = (start.max(length)..=end.min(all.end).checked_sub(length)?).step_by(LENGTH as usize);
-    Some(IdRange::new(u32::try_from(firsts.find(is_free)?).ok()?, LENGTH))
+    let firsts = (start.max(length)..=end.min(all.end).checked_sub(length)?).step_by(LENGTH as usize);
+    let first = firsts.clone().skip(skipped).chain(firsts.take(skipped)).find(is_free)?;
+    Some(IdRange::new(u32::try_from(first).ok()?, LENGTH))
 }
 
 #[cfg(test)]
@@ -105,9 +110,11 @@ mod tests {
             ("kubelet:1048576:131072", &[1_048_576, 1_114_112], None),
             ("kubelet:0:65536", &[], None),
         ] {
-            let found = choose(subordinate, pods.iter().map(|first| IdRange::new(*first, LENGTH)));
+            let found = choose(subordinate, pods.iter().map(|first| IdRange::new(*first, LENGTH)), 0);
             assert_eq!(found.map(|range| range.host_id), expected, "{subordinate} {pods:?}");
         }
+        let after = |skipped| choose("kubelet:65536:131072", std::iter::empty(), skipped).unwrap().host_id;
+        assert_eq!([0, 1, 2, 100].map(after), [65_536, 131_072, 65_536, 65_536]);
     }
 
     #[test]
@@ -121,6 +128,6 @@ mod tests {
         let (first, second) = (range("a"), range("b"));
         assert_ne!(first, second);
         std::fs::remove_dir_all(root.path().join("pods/a")).unwrap();
-        assert_eq!((range("b"), range("c")), (second, first));
+        assert_eq!((range("b"), range("a")), (second, first));
     }
 }

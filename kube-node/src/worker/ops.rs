@@ -12,6 +12,7 @@ use super::{Context, claims, hooks, report, resize, start};
 use crate::{
     Error, Result,
     events::Level,
+    metrics::Metric,
     pod::{
         config::sandbox_config,
         isolation::check_pod,
@@ -153,6 +154,9 @@ pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
         Action::RemoveSandbox(id) => Outcome::Sandbox(remove_sandbox(&subject, &id).await),
         Action::Start { name, attempt } => {
             let result = start::start(&subject, &name, attempt).await;
+            if result.is_err() && attempt == 0 {
+                count_user_namespaced(&subject, Metric::UserNamespacedErrors);
+            }
             Outcome::Started(name, result)
         }
         Action::PreStop { id, name, grace, message } => {
@@ -200,11 +204,19 @@ async fn run_sandbox(subject: &Subject, attempt: u32) -> Result<()> {
         let text = "Pod sandbox changed, it will be killed and re-created.".to_owned();
         subject.context.events.pod(&subject.pod, None, Level::Normal, "SandboxChanged", text);
     }
+    count_user_namespaced(subject, Metric::UserNamespaced);
     let made = make_sandbox(subject, attempt).await;
     if let Err(error) = &made {
+        count_user_namespaced(subject, Metric::UserNamespacedErrors);
         subject.warn("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}"));
     }
     made.map(|_| ())
+}
+
+fn count_user_namespaced(subject: &Subject, metric: Metric) {
+    if has_own_users(&subject.pod) {
+        subject.context.metrics.observe(metric, "", std::time::Duration::ZERO);
+    }
 }
 
 async fn make_sandbox(subject: &Subject, attempt: u32) -> Result<SandboxId> {

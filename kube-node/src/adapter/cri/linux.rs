@@ -4,8 +4,8 @@ use cri_client::v1;
 use kube_node_host::cgroup::resources::page_size;
 
 use crate::seam::{
-    Capabilities, ContainerSecurity, IdRange, NamespaceMode, Namespaces, Resources, SeLinuxLabel,
-    SecurityProfile,
+    Capabilities, ContainerSecurity, ContainerUser, IdRange, NamespaceMode, Namespaces, Resources,
+    SeLinuxLabel, SecurityProfile,
 };
 
 /// Limits; what is `None` stays 0, which CRI reads as "leave it alone".
@@ -112,6 +112,13 @@ pub(super) fn namespaces(from: &Namespaces) -> v1::NamespaceOption {
 }
 
 /// A pod's own user namespace.
+pub(super) fn user(from: &v1::LinuxContainerUser) -> Option<ContainerUser> {
+    let (id, mut user) = (|id: &i64| u32::try_from(*id).ok(), ContainerUser::default());
+    (user.uid, user.gid) = (id(&from.uid)?, id(&from.gid)?);
+    user.supplemental_groups = from.supplemental_groups.iter().filter_map(id).collect();
+    Some(user)
+}
+
 pub(super) fn user_namespace(IdRange { host_id, length, .. }: IdRange) -> v1::UserNamespace {
     let ids = vec![v1::IdMapping { host_id, container_id: 0, length }];
     v1::UserNamespace { mode: v1::NamespaceMode::Pod.into(), uids: ids.clone(), gids: ids }

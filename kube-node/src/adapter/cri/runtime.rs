@@ -12,9 +12,9 @@ use super::fit::{name_driver, without_swap};
 use super::look::{info, running, seconds, startable};
 use super::{CriRuntime, container, linux, look, sandbox, session, stats};
 use crate::seam::{
-    ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, DuplexStream, ExecOutput,
-    ExecRequest, ExecSession, ImageService, Isolation, Resources, Runtime, RuntimeEvent, RuntimeEventKind,
-    RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+    ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, ContainerUser,
+    DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation, Resources, Runtime,
+    RuntimeEvent, RuntimeEventKind, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 use crate::{Error, Result};
 
@@ -135,6 +135,12 @@ impl Runtime for CriRuntime {
         let answer = self.client().container_status(request).await.map_err(about("container", &id.0))?;
         let resources = answer.status.and_then(|status| status.resources?.linux);
         Ok(resources.as_ref().map(linux::found))
+    }
+
+    async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
+        let request = v1::ContainerStatusRequest { container_id: id.0.clone(), verbose: false };
+        let answer = self.client().container_status(request).await.map_err(about("container", &id.0))?;
+        Ok(answer.status.and_then(|status| linux::user(&status.user?.linux?)))
     }
 
     async fn remove_container(&self, id: &ContainerId) -> Result<()> {

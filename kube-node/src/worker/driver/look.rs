@@ -55,12 +55,35 @@ impl Worker {
         self.last_words.retain(|id, _| found.iter().any(|c| c.id == *id));
         self.memory.given.retain(|id, _| found.iter().any(|c| c.id == *id));
         self.adopt(&found).await;
+        self.find_users(&found).await;
         self.find_images().await;
         let observed = Observed::new(sandboxes, found);
+        self.find_recursion(&observed).await;
         if let Some(ready) = observed.ready_sandbox() {
             self.memory.addresses.clone_from(&ready.ips);
         }
         Ok(observed)
+    }
+
+    async fn find_users(&mut self, found: &[ContainerStatus]) {
+        self.memory.users.retain(|id, _| found.iter().any(|c| c.id == *id));
+        for ContainerStatus { id, .. } in found.iter().filter(|c| c.state != ContainerState::Created) {
+            if !self.memory.users.contains_key(id)
+                && let Ok(user) = self.context.runtime.container_user(id).await
+            {
+                self.memory.users.insert(id.clone(), user);
+            }
+        }
+    }
+
+    async fn find_recursion(&mut self, observed: &Observed) {
+        let mut mounts = self.containers.iter().flat_map(|c| c.spec.volume_mounts.iter().flatten());
+        let matters = mounts.any(|mount| mount.recursive_read_only.as_deref() == Some("IfPossible"));
+        if let Some(sandbox) = observed.sandbox().filter(|_| matters && self.memory.is_recursive.is_none()) {
+            let handler = sandbox.annotations.get(names::RUNTIME_HANDLER).map_or("", String::as_str);
+            let given = self.context.runtime.isolation(handler).await;
+            self.memory.is_recursive = given.ok().map(|given| given.recursive_read_only);
+        }
     }
 
     /// Ends the back-off of containers whose image has come by another way.

@@ -9,8 +9,9 @@ use futures::stream::BoxStream;
 use jiff::Timestamp;
 use kube_node::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStats, ContainerStatus,
-    DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation, NodeStats, Resources,
-    Runtime, RuntimeEvent, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus,
+    ContainerUser, DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation, NodeStats,
+    Resources, Runtime, RuntimeEvent, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxState,
+    SandboxStatus,
 };
 use kube_node::{Error, Result};
 use parking_lot::Mutex;
@@ -153,6 +154,10 @@ impl Runtime for Hosting {
 
     async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
         if self.role(id).is_some() { Ok(None) } else { self.inner.container_resources(id).await }
+    }
+
+    async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
+        if self.role(id).is_some() { Ok(None) } else { self.inner.container_user(id).await }
     }
 
     async fn remove_container(&self, id: &ContainerId) -> Result<()> {
