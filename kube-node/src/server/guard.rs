@@ -7,6 +7,12 @@ use super::route::Access;
 use super::{Body, KubeletServer, Peer, text};
 
 impl KubeletServer {
+    /// Whether a request has a token that the API server can be asked about.
+    pub(super) fn reviews(&self, request: &Parts) -> bool {
+        request.headers.contains_key(http::header::AUTHORIZATION)
+            && self.agent.as_ref().is_some_and(|agent| agent.reviewer.is_some())
+    }
+
     /// The refusal of a request that may not pass.
     pub(super) async fn refusal(&self, request: &Parts, access: Access) -> Option<Response<Body>> {
         let peer = request.extensions.get::<Peer>();

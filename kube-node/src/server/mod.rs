@@ -2,7 +2,7 @@
 //!
 //! | path | what it does |
 //! |---|---|
-//! | `/healthz` | says `ok`; needs no permissions |
+//! | `/healthz` | says `ok`; needs no credentials, but a bearer token is checked for `healthz` or `proxy` |
 //! | `/containerLogs/NAMESPACE/POD/CONTAINER` | streams a log ([`crate::log::Query`]) |
 //! | `/exec/NAMESPACE/POD/CONTAINER` | runs a command, over SPDY or a WebSocket |
 //! | `/attach/NAMESPACE/POD/CONTAINER` | joins the main process's streams, over SPDY or a WebSocket |
@@ -178,7 +178,7 @@ impl KubeletServer {
 
     async fn answer(self, parts: Parts) -> Response<Body> {
         let route = match Route::parse(&parts.method, &parts.uri) {
-            Ok(Route::Health) => return text(StatusCode::OK, "ok"),
+            Ok(Route::Health) if !self.reviews(&parts) => return text(StatusCode::OK, "ok"),
             Ok(route) => route,
             Err(status) => return text(status, status.canonical_reason().unwrap_or_default()),
         };

@@ -48,7 +48,8 @@ impl Route {
         let (verb, subresources): (_, &[_]) = match self {
             // Whoever may only read must not get a shell by asking for a WebSocket.
             Self::Exec(..) | Self::Forward(..) => ("create", &["proxy"]),
-            Self::Health | Self::Logs(..) => ("get", &["proxy"]),
+            Self::Logs(..) => ("get", &["proxy"]),
+            Self::Health => ("get", &["healthz", "proxy"]),
             Self::Stats(Page::Summary(_)) => ("get", &["stats"]),
             Self::Stats(_) => ("get", &["metrics"]),
             Self::Pods | Self::RunningPods => ("get", &["pods", "proxy"]),

@@ -34,6 +34,8 @@
 //! IPv6 works the same way, but host ports do not answer at `::1`, which Linux does not route. Since forwarding makes Linux ignore router
 //! advertisements, interfaces that accepted them get `accept_ra=2` first.
 //!
+//! conntrack's CLOSE_WAIT timeout is raised from the kernel's minute to an hour, as kube-proxy does.
+//!
 //! Not done: bandwidth limits (ignored).
 
 mod config;

@@ -104,6 +104,10 @@ impl NetworkPlugin for RoutedNetwork {
             .get_or_init(|| AbortOnDropHandle::new(tokio::spawn(audit::run(Arc::downgrade(&self.inner)))));
         self.inner.reclaim(&mut state).await?;
         self.inner.apply(&mut state).await?;
+        let dir = self.inner.config.state_dir.clone();
+        if let Err(error) = self.inner.on_host(move |host| Changes::lengthen_close_wait(&dir, host)).await {
+            tracing::warn!(%error, "failed to raise conntrack's CLOSE_WAIT timeout");
+        }
         self.inner.restore_host(&state).await
     }
 

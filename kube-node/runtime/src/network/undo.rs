@@ -20,6 +20,8 @@ pub(super) struct Changes {
     forwarding: bool,
     /// IPv6 forwarding was off, and these interfaces had `accept_ra=1`.
     ipv6_forwarding: Option<Vec<String>>,
+    /// conntrack's CLOSE_WAIT timeout was the kernel's default.
+    close_wait: bool,
     /// Ranges that have a route.
     ranges: Vec<IpNet>,
 }
@@ -49,11 +51,21 @@ impl Changes {
             former.try_for_each(|range| host.forget(*range))?;
             now.ranges = ranges.to_vec();
         }
-        if now == before {
+        if now == before { Ok(()) } else { now.write(state_dir) }
+    }
+
+    /// Gives half-closed connections the time that kube-proxy gives them. The parameter exists once there are NAT rules.
+    pub(super) fn lengthen_close_wait(state_dir: &Path, host: &Host) -> Result<()> {
+        if !host.has_short_close_wait() {
             return Ok(());
         }
+        Self { close_wait: true, ..Self::read(state_dir) }.write(state_dir)?;
+        host.lengthen_close_wait()
+    }
+
+    fn write(&self, state_dir: &Path) -> Result<()> {
         let path = file(state_dir);
-        files::write_json(&path, &now).map_err(Error::io(format!("write {}", path.display())))
+        files::write_json(&path, self).map_err(Error::io(format!("write {}", path.display())))
     }
 
     pub(super) fn exist(state_dir: &Path) -> bool {
@@ -66,6 +78,12 @@ impl Changes {
         changes.ranges.iter().try_for_each(|range| host.forget(*range))?;
         if changes.forwarding {
             host.stop_forwarding(Family::V4)?;
+        }
+        // After a reboot conntrack may not be loaded.
+        if changes.close_wait
+            && let Err(error) = host.shorten_close_wait()
+        {
+            tracing::debug!(%error, "conntrack timeout not restored");
         }
         if let Some(interfaces) = &changes.ipv6_forwarding {
             host.stop_forwarding(Family::V6)?;

@@ -70,12 +70,16 @@ async fn root_forwarding_keeps_router_advertisements_and_is_taken_back() {
         &host,
         "ip link add uplink type veth; cd /proc/sys/net/ipv6/conf; echo 0 > all/forwarding; echo 1 > uplink/accept_ra",
     );
-    let look =
-        || run(&host, "cd /proc/sys/net/ipv6/conf; cat all/forwarding uplink/accept_ra; ip -6 route | wc -l");
+    let look = || {
+        run(
+            &host,
+            "cd /proc/sys/net/ipv6/conf; cat all/forwarding uplink/accept_ra ../../netfilter/*_tcp_timeout_close_wait; ip -6 route | wc -l",
+        )
+    };
     for _restart in 0..2 {
         open(&dir, &host).configure(&["fd00:1::/64".parse().unwrap()]).await.unwrap();
-        assert_eq!(look(), "1\n2\n1\n");
+        assert_eq!(look(), "1\n2\n3600\n1\n");
     }
     open(&dir, &host).cleanup().await.unwrap();
-    assert_eq!(look(), "0\n1\n0\n");
+    assert_eq!(look(), "0\n1\n60\n0\n");
 }

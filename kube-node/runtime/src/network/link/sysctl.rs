@@ -9,6 +9,10 @@ use super::Host;
 use crate::network::family::Family;
 use crate::network::netlink::within;
 
+/// Linux forgets a half-closed connection after a minute, and with it its NAT. kube-proxy gives it an hour.
+const CLOSE_WAIT: &str = "net/netfilter/nf_conntrack_tcp_timeout_close_wait";
+const KERNELS_CLOSE_WAIT: &str = "60";
+
 fn forwarding(family: Family) -> &'static str {
     if family == Family::V4 { "net/ipv4/ip_forward" } else { "net/ipv6/conf/all/forwarding" }
 }
@@ -50,6 +54,20 @@ impl Host {
 
     pub(in crate::network) fn stop_forwarding(&self, family: Family) -> Result<()> {
         self.ensure_sysctl(forwarding(family), "0")
+    }
+
+    /// Whether conntrack's CLOSE_WAIT timeout is the kernel's default. Another one is the administrator's choice.
+    pub(in crate::network) fn has_short_close_wait(&self) -> bool {
+        self.with_sysctl(CLOSE_WAIT, |file| fs::read_to_string(file))
+            .is_ok_and(|now| now.trim() == KERNELS_CLOSE_WAIT)
+    }
+
+    pub(in crate::network) fn lengthen_close_wait(&self) -> Result<()> {
+        self.ensure_sysctl(CLOSE_WAIT, "3600")
+    }
+
+    pub(in crate::network) fn shorten_close_wait(&self) -> Result<()> {
+        self.ensure_sysctl(CLOSE_WAIT, KERNELS_CLOSE_WAIT)
     }
 
     /// The interfaces that accept router advertisements only while IPv6 forwarding is off.
