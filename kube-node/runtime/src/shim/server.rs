@@ -9,6 +9,7 @@ use std::io;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 
+use jiff::Timestamp;
 use kube_node_host::cgroup::Hierarchies;
 use kube_node_host::private::replace;
 use rustix::event::PollFlags;
@@ -17,7 +18,7 @@ use rustix::termios::{Winsize, tcsetwinsize};
 
 use super::conn::{Conn, Role};
 use super::log::Stream;
-use super::protocol::{Event, Frame, Kind, Reply, Report, ShimConfig, Streams, encode};
+use super::protocol::{Event, Exit, Frame, Kind, Reply, Report, ShimConfig, Streams, encode};
 use super::task::Task;
 use super::users::UserNamespace;
 
@@ -169,6 +170,14 @@ impl Server {
         match frame {
             Frame::Stdin(data) => task.push_stdin(&data),
             Frame::StdinEof if !task.init || task.stdin_once => task.end_stdin(),
+            // The container's input stays open, so the client is detached, as by containerd: it would wait for ever.
+            Frame::StdinEof if !task.tty => {
+                task.conns.retain(|(id, _)| *id != conn);
+                if let Some(conn) = self.conns.get_mut(&conn) {
+                    conn.send(&Frame::Exit(Exit { code: 0, signal: None, oom: false, at: Timestamp::now() }));
+                    conn.closing = true;
+                }
+            }
             Frame::Resize(columns, rows) => {
                 let size = Winsize { ws_col: columns, ws_row: rows, ws_xpixel: 0, ws_ypixel: 0 };
                 if let Some(terminal) = task.stdout.as_ref().filter(|_| task.tty) {
