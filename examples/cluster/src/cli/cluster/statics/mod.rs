@@ -4,6 +4,7 @@
 //! as that of a cluster in one process, so one becomes the other at its next start.
 
 mod admin;
+mod crashes;
 mod duties;
 mod folder;
 mod manifests;
@@ -51,7 +52,12 @@ pub(super) async fn start(
     let runtime = node::open_runtime(flags, gate, parts, progress).await?;
     let (seat, program) = (Seat::read(&flags.data_dir)?, program(&*runtime).await?);
     let config = node::first_config(flags, &host, dns::address(flags))?;
-    let running = async { node::run_agent(flags, &control_plane, runtime, config, parts).await.map(drop) };
+    let running = async {
+        tokio::select! {
+            ready = node::run_agent(flags, &control_plane, runtime.clone(), config, parts) => ready.map(drop),
+            never = crashes::report(&*runtime) => match never {},
+        }
+    };
     bring_up(flags, &plan(flags, &host, seat.as_ref(), &program), running).await?;
     progress.ready(
         "control plane",
