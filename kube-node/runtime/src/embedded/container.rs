@@ -84,6 +84,10 @@ impl EmbeddedRuntime {
                 self.inner.end_container(id, end);
                 Err(Error::Failed(message))
             }
+            Err(error @ Error::Unavailable { .. }) => {
+                self.inner.abandon(&record.sandbox);
+                Err(error)
+            }
             Err(error) => Err(error),
         }
     }

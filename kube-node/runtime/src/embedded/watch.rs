@@ -15,7 +15,7 @@ impl EmbeddedRuntime {
             return;
         }
         if let Err(error) = self.follow(id).await {
-            tracing::warn!(sandbox = id, %error, "pod supervisor exited");
+            tracing::warn!(sandbox = id, %error, "failed to adopt the sandbox");
             self.inner.abandon(id);
         }
     }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kube_node_host::private::{private_file, replace};
 use kube_node_seam::{Error, Result};
@@ -11,10 +12,14 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{ChildStdout, Command};
 use tokio::sync::Mutex;
+use tokio::time::timeout;
 
 use super::entry::{FAILED, PROGRAM_NAME, READY, SOCKET, short_path};
 use super::protocol::{Frame, HEADER, Kind, Reply, Report, Request, ShimConfig, encode, parse_header};
 use super::seal::Sealed;
+
+/// How long a supervisor may take to answer before it counts as gone: the kubelet's `runtimeRequestTimeout`.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts a supervisor and waits until it serves. `program` is the program to execute, normally `/proc/self/exe`; `args` come before
 /// the configuration's path.
@@ -33,7 +38,10 @@ pub async fn start(program: &Path, args: &[String], config: &ShimConfig) -> Resu
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors);
     let mut child = command.spawn().map_err(Error::io(doing()))?;
     let said = match child.stdout.take() {
-        Some(stdout) => first_word(stdout).await,
+        Some(stdout) => timeout(REQUEST_TIMEOUT, first_word(stdout)).await.unwrap_or_else(|_| {
+            let _gone = child.start_kill();
+            Some(Some(silence()))
+        }),
         None => None,
     };
     // Waits in the background, so that an ended supervisor does not stay a zombie.
@@ -123,7 +131,15 @@ fn broken(error: &dyn std::fmt::Display) -> Error {
     Error::Unavailable { what: "pod supervisor", reason: error.to_string() }
 }
 
+fn silence() -> String {
+    format!("no response within {REQUEST_TIMEOUT:?}")
+}
+
 async fn exchange(stream: &mut UnixStream, request: &Request) -> Result<Reply> {
+    timeout(REQUEST_TIMEOUT, ask(stream, request)).await.map_err(|_| broken(&silence()))?
+}
+
+async fn ask(stream: &mut UnixStream, request: &Request) -> Result<Reply> {
     let text = serde_json::to_vec(request).map_err(|error| Error::Invalid(error.to_string()))?;
     stream.write_all(&encode(Kind::Control, &text)).await.map_err(|error| broken(&error))?;
     let (kind, payload) = read_raw(stream).await.ok_or_else(|| broken(&"the connection broke"))?;
@@ -187,5 +203,17 @@ impl ShimStream {
     pub async fn close(self) {
         // Already closed by the other side is fine.
         let _closed = self.writer.0.lock().await.shutdown().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frozen_supervisor_counts_as_gone() {
+        let (mut ours, _frozen) = UnixStream::pair().unwrap();
+        let error = exchange(&mut ours, &Request::Report).await.unwrap_err();
+        assert_eq!(error.to_string(), "pod supervisor is unavailable: no response within 120s");
     }
 }
