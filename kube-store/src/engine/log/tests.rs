@@ -67,10 +67,12 @@ fn put(key: impl AsRef<[u8]>, length: usize) -> Change {
 fn copy(from: &Path) -> tempfile::TempDir {
     loop {
         let to = tempfile::tempdir().unwrap();
-        let copied: io::Result<Vec<_>> = fs::read_dir(from)
-            .unwrap()
-            .map(|entry| entry.and_then(|entry| fs::copy(entry.path(), to.path().join(entry.file_name()))))
-            .collect();
+        // A retired segment may be used again while it is being copied.
+        let one = |entry: fs::DirEntry| {
+            fs::copy(entry.path(), to.path().join(entry.file_name()))?;
+            fs::metadata(entry.path())
+        };
+        let copied: io::Result<Vec<_>> = fs::read_dir(from).unwrap().map(|entry| one(entry?)).collect();
         match copied {
             Ok(_) => return to,
             Err(error) => assert_eq!(error.kind(), io::ErrorKind::NotFound),
