@@ -30,6 +30,7 @@ mod node_name;
 mod objects;
 mod options;
 mod pod_network;
+mod proxy;
 mod ranges;
 pub(crate) mod record;
 mod reports;

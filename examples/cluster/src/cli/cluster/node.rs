@@ -2,11 +2,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use kube::Client;
+use kube_netproxy::Nftables;
 use kube_netproxy::policy::{Enforcer, EnforcerConfig, Gate};
-use kube_netproxy::{Dataplane, HealthPorts, Nftables, Proxy, Userspace, UserspaceConfig};
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{Runtime as Seam, SandboxFilter};
 use kube_node::{Agent, Clock, Files};
@@ -19,9 +18,6 @@ use crate::Node;
 use crate::cli::node_role::{open_cri, serve_kubelet_from};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, demo_image, machine, rights, volumes};
-
-/// Rules of Services that wait for so long to be applied are a reason for load balancers to send traffic elsewhere; upstream's value.
-const HEALTH_PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) async fn start(
     flags: &Flags,
@@ -95,7 +91,7 @@ pub(super) async fn around(
     progress: &mut Progress,
 ) -> Result<(Arc<dyn Seam>, watch::Receiver<Vec<IpAddr>>), Failure> {
     // Before any pod: what a pod sends to a Service that no rule knows would leave the machine.
-    proxy(flags, clients.services.clone(), node, parts, progress).await?;
+    super::proxy::start(flags, clients.services.clone(), node, parts, progress).await?;
     let gate = policies(flags, clients.policies, node, parts, progress).await?;
     let others = mesh::start(flags, clients.services, node, parts, progress).await?;
     Ok((open_runtime(flags, gate, parts, progress).await?, others))
@@ -225,37 +221,5 @@ async fn serve_agent(
         served.await;
         Ok::<_, Failure>(())
     });
-    Ok(())
-}
-
-pub(super) async fn proxy(
-    flags: &Flags,
-    client: Client,
-    node: &str,
-    parts: &mut Parts,
-    progress: &mut Progress,
-) -> Result<(), Failure> {
-    if !flags.features.has(Part::KubeProxy) {
-        return Ok(());
-    }
-    let config = kube_netproxy::Config {
-        node_name: node.into(),
-        node_ips: flags.node_ips(),
-        cluster_cidrs: flags.cluster_cidrs(),
-        service_cidrs: flags.proxied_cidrs(),
-        ..flags.options.proxy()?
-    };
-    let (dataplane, detail): (Arc<dyn Dataplane>, _) = match machine::is_root() {
-        true => (Arc::new(Nftables::new(config.clone())?), "nftables"),
-        false => (Arc::new(Userspace::new(UserspaceConfig::default())), "userspace"),
-    };
-    let proxy = Proxy::new(client, dataplane, config)
-        .with_node()
-        .sparing(host::spared(flags))
-        .with_health_checks(HealthPorts::new(flags.node_ips(), HEALTH_PATIENCE));
-    let mut status = proxy.status();
-    parts.spawn("kube-proxy", proxy.run(parts.shutdown.clone()));
-    status.wait_for(|status| status.ready).await?;
-    progress.ready("kube-proxy", detail);
     Ok(())
 }

@@ -18,14 +18,18 @@ pub(super) fn first_machine(flags: &Flags) -> Value {
     shown
 }
 
-/// The ConfigMap `kube-proxy`, which nobody reads but people and `kubeadm`.
-pub(super) fn proxy(flags: &Flags) -> Value {
+/// The `KubeProxyConfiguration` that all nodes share.
+pub(super) fn proxy_configuration(flags: &Flags) -> String {
     let mode = if machine::is_root() { "nftables" } else { "userspace" };
     let settings = json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
         "clusterCIDR": super::families::joined(&flags.cluster_cidrs()), "mode": mode});
-    let text = serde_saphyr::to_string(&settings).unwrap_or_else(|_| settings.to_string());
+    serde_saphyr::to_string(&settings).unwrap_or_else(|_| settings.to_string())
+}
+
+/// The ConfigMap `kube-proxy`, which nobody reads but people and `kubeadm`.
+pub(super) fn proxy(flags: &Flags) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-proxy", "namespace": "kube-system"},
-        "data": {"config.conf": text}})
+        "data": {"config.conf": proxy_configuration(flags)}})
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ mod role;
 #[cfg(test)]
 mod tests;
 
+use std::net::SocketAddr;
+
 use clap::{Args, Parser};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -46,7 +48,7 @@ pub struct RoleOptions {
     /// A flag of the kubelet, such as max-pods, or config for a KubeletConfiguration. Repeatable.
     #[arg(long, value_parser = |text: &str| KUBELET.argument(text), value_name = "NAME=VALUE")]
     kubelet_arg: Vec<String>,
-    /// A flag of kube-proxy: nodeport-addresses, masquerade-all or iptables-masquerade-bit. Repeatable.
+    /// A flag of kube-proxy, such as nodeport-addresses or metrics-bind-address. Repeatable.
     #[arg(long, value_parser = |text: &str| PROXY.argument(text), value_name = "NAME=VALUE")]
     kube_proxy_arg: Vec<String>,
 }
@@ -60,6 +62,10 @@ struct ProxyOptions {
     masquerade_all: Option<bool>,
     #[arg(long, value_parser = clap::value_parser!(u8).range(..32))]
     iptables_masquerade_bit: Option<u8>,
+    #[arg(long, default_value = "127.0.0.1:10256")]
+    healthz_bind_address: SocketAddr,
+    #[arg(long, default_value = "127.0.0.1:10249")]
+    metrics_bind_address: SocketAddr,
 }
 
 impl RoleOptions {
@@ -110,6 +116,12 @@ impl RoleOptions {
 
     pub(super) fn kubelet(&self) -> Result<kubelet::Options, Failure> {
         KUBELET.read(&self.kubelet_arg)
+    }
+
+    /// Where kube-proxy serves its health, and its metrics.
+    pub(super) fn proxy_addresses(&self) -> Result<(SocketAddr, SocketAddr), Failure> {
+        let options: ProxyOptions = PROXY.read(&self.kube_proxy_arg)?;
+        Ok((options.healthz_bind_address, options.metrics_bind_address))
     }
 
     pub(super) fn proxy(&self) -> Result<kube_netproxy::Config, Failure> {

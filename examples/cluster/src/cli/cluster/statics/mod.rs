@@ -16,7 +16,7 @@ use kube_node::seam::Runtime as Seam;
 
 use super::control_plane::{self, ControlPlane, until};
 use super::group::{Members, Seat};
-use super::{Flags, Parts, Runtime, dns, identities, maintenance, mesh, node};
+use super::{Flags, Parts, Runtime, dns, identities, maintenance, mesh, node, proxy};
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::make_private;
 use crate::cli::{Failure, demo_image, etcd_member, machine, rights};
@@ -65,7 +65,7 @@ pub(super) async fn start(
     );
     control_plane::grant(flags, &control_plane).await?;
     let services = control_plane.client("system:kube-proxy", &[]);
-    node::proxy(flags, services.clone(), &host, parts, progress).await?;
+    proxy::start(flags, services.clone(), &host, parts, progress).await?;
     let others = mesh::start(flags, services, &host, parts, progress).await?;
     dns::start(flags, &control_plane, others, parts, progress).await?;
     duties::start(flags, seat.as_ref(), &control_plane, parts).await?;

@@ -15,7 +15,7 @@ use kube_netproxy::{
     Config, Dataplane, HealthPorts, Mode, Nftables, Proxy, Settings, Userspace, UserspaceConfig,
 };
 use prometheus_client::registry::Registry;
-use serving::Serving;
+pub(crate) use serving::Serving;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::{Failure, client, roles};
