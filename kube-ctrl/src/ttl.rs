@@ -55,7 +55,7 @@ impl Reconcile for TtlController {
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
         let mut step = self.step.lock();
-        *step = next(*step, self.nodes.list().len());
+        *step = next(*step, self.nodes.count());
         Ok(STEPS.get(*step).map(|(.., seconds)| (node, *seconds)))
     }
 

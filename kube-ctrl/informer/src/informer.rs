@@ -95,6 +95,11 @@ impl<K: Cached> Informer<K> {
         Self::all(self.cache.list())
     }
 
+    /// The number of objects.
+    pub fn count(&self) -> usize {
+        self.cache.state.read().all().len()
+    }
+
     /// Every object of a namespace, ordered by name.
     pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<K>> {
         Self::all(self.cache.within(namespace))

@@ -53,7 +53,7 @@ pub(super) struct Shared {
     /// Bytes of changes that are kept here, and that may be read from the store for a watch.
     pub(super) ring_bytes: usize,
     pub(super) replay_bytes: usize,
-    pub(super) narrow_replays: Semaphore,
+    pub(super) narrow_replays: Arc<Semaphore>,
     queue: Queue,
     pub(super) bookmark_interval: Duration,
     waits: Spread,
@@ -223,7 +223,7 @@ impl Shared {
             is_hollow,
             ring_bytes: config.watch_ring_bytes / if replays { AT_HAND } else { 1 },
             replay_bytes: if replays { config.watch_ring_bytes } else { 0 },
-            narrow_replays: Semaphore::new(NARROW_REPLAYS),
+            narrow_replays: Semaphore::new(NARROW_REPLAYS).into(),
             queue: Queue { changes: config.watch_queue, bytes: config.watch_queue_bytes },
             bookmark_interval: config.bookmark_interval,
             waits: Spread::new(WAITS, MICRO),

@@ -15,6 +15,8 @@ use crate::request::Form;
 
 /// How many objects are measured before others have their turn.
 const TURN: usize = 64;
+/// How many bytes of the items that had to be encoded to be measured are kept for the answer: a page of 500 pods.
+const KEPT: u64 = 4 << 20;
 
 /// What a list says beside its items.
 #[derive(Debug)]
@@ -66,16 +68,23 @@ async fn protobuf_list(
 ) -> Body {
     let Some(list) = protobuf::List::new(&heading.fields) else { return Body::empty() };
     let item = move |entry: &Entry| read(entry).map(|object| list.item(&shape(object))).unwrap_or_default();
-    let mut length = 0;
+    let (mut length, mut kept) = (0, Vec::new());
     for (at, entry) in entries.iter().enumerate() {
-        length += entry.lengths.of(heading.form, || item(entry).len());
+        let mut encoded = None;
+        length += entry.lengths.of(heading.form, || encoded.insert(item(entry)).len());
+        if length <= KEPT {
+            kept.push(encoded);
+        }
         if at % TURN == TURN - 1 {
             tokio::task::yield_now().await;
         }
     }
     let head = list.head(&heading.fields, length);
     let size = (head.len() + protobuf::List::TAIL.len()) as u64 + length;
-    let items = entries.into_iter().map(move |entry| Bytes::from(item(&entry)));
+    let mut kept = kept.into_iter();
+    let items = entries
+        .into_iter()
+        .map(move |entry| Bytes::from(kept.next().flatten().unwrap_or_else(|| item(&entry))));
     let tail = Bytes::from_static(protobuf::List::TAIL);
     Body::made(List::between(head, b"", items, tail), Some(size))
 }

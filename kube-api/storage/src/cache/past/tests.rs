@@ -96,7 +96,10 @@ async fn narrow_watches_list_again_while_others_read_the_past() {
     assert!(matches!(packed.watch_after(narrow.clone(), 2, false).await, Err(Error::Expired(_))));
     assert!(packed.watch_after(wide, 2, false).await.is_ok());
     drop(others);
-    assert!(packed.watch_after(narrow, 2, false).await.is_ok());
+    let replays = async || packed.watch_after(narrow.clone(), 2, false).await.is_ok();
+    assert_eq!([replays().await, replays().await, replays().await], [true, true, false], "each rests");
+    tokio::time::sleep(super::NARROW_REST).await;
+    assert!(replays().await);
 }
 
 #[tokio::test(start_paused = true)]
