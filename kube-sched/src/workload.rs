@@ -8,8 +8,8 @@ use crate::pod::PodInfo;
 pub(crate) const ANNOTATION: &str = "spec workloadRef";
 
 k8s_openapi::k8s_if_1_35! {
-    pub use k8s_openapi::api::core::v1::WorkloadReference;
-    pub use k8s_openapi::api::scheduling::v1alpha1::{PodGroupPolicy, Workload};
+    pub(crate) use k8s_openapi::api::core::v1::WorkloadReference;
+    pub(crate) use k8s_openapi::api::scheduling::v1alpha1::{PodGroupPolicy, Workload};
 
     pub(crate) fn reference(pod: &PodInfo) -> Option<WorkloadReference> {
         pod.spec()?.workload_ref.clone()

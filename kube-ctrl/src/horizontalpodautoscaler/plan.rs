@@ -28,6 +28,7 @@ impl Draft {
         let at = all.iter().position(|known| known.type_ == type_);
         let known = at.and_then(|at| all.get(at)).filter(|known| known.status == status);
         let since = known.and_then(|known| known.last_transition_time.clone()).or(Some(Time(self.now)));
+        #[allow(clippy::needless_update, reason = "1.37 has a field more")]
         let condition = HorizontalPodAutoscalerCondition {
             type_: type_.into(),
             status: status.into(),

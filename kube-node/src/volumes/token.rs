@@ -67,6 +67,7 @@ impl Tokens {
             .as_ref()
             .and_then(|s| s.service_account_name.clone())
             .unwrap_or_else(|| "default".to_owned());
+        #[allow(clippy::needless_update, reason = "1.37 has a field more")]
         let spec = TokenRequestSpec {
             audiences: Field::of(Vec::from_iter((!audience.is_empty()).then(|| audience.to_owned()))),
             expiration_seconds: Some(life),
