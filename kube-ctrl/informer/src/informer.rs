@@ -115,6 +115,11 @@ impl<K: Cached> Informer<K> {
         Self::all(self.cache.state.read().indexed(index, word))
     }
 
+    /// The number of objects that [`Informer::by_index`] returns.
+    pub fn count_by_index(&self, index: &str, word: &str) -> usize {
+        self.cache.state.read().count(index, word)
+    }
+
     /// Like [`Informer::by_index`], for the index key with the fewest objects: the candidates for having all of these keys.
     pub fn by_rarest(&self, index: &str, words: &[String]) -> Vec<Arc<K>> {
         Self::all(self.cache.state.read().rarest(index, words))

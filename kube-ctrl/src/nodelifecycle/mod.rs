@@ -60,8 +60,10 @@ impl NodeLifecycleController {
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_NODE, pods::node_words);
+        let nodes: Informer<Node> = informers.get();
+        nodes.index(pace::BY_HEALTH, pace::health_words);
         Self {
-            nodes: informers.get(),
+            nodes,
             leases: informers.get(),
             pods,
             clock: config.clock,
@@ -122,11 +124,9 @@ impl Reconcile for NodeLifecycleController {
             return Ok(None);
         };
         let (probe, first) = self.probe(&node, &key.name);
-        // A node that is well shows by itself that not all are down, and has no pods to be marked.
-        let is_well = health::is_ready(&node) && pace::counts(&node);
-        let all = if is_well { vec![node.clone()] } else { self.nodes.list() };
-        let eviction = self.pace.lock().allow(&node, &all, self.clock.steady());
-        let pods = if is_well { Vec::new() } else { self.pods.by_index(BY_NODE, &key.name) };
+        let count = |word: &str| self.nodes.count_by_index(pace::BY_HEALTH, word);
+        let eviction = self.pace.lock().allow(&node, count, self.clock.steady());
+        let pods = if health::is_ready(&node) { Vec::new() } else { self.pods.by_index(BY_NODE, &key.name) };
         Ok(Some(View { node, probe, grace: self.grace, pods, eviction, first }))
     }
 

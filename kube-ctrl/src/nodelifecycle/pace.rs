@@ -7,7 +7,6 @@ use super::{health, taints};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// On a node: its zone.
@@ -58,7 +57,7 @@ pub(super) struct Pace {
 }
 
 /// Whether a node says anything about how its zone is.
-pub(super) fn counts(node: &Node) -> bool {
+fn counts(node: &Node) -> bool {
     node.metadata
         .labels
         .as_ref()
@@ -77,29 +76,32 @@ fn zone(node: &Node) -> [&str; 2] {
     [REGION, ZONE].map(|name| label(name).unwrap_or_default())
 }
 
+/// The index of the nodes that count: by their health, and by their zone and health.
+pub(super) const BY_HEALTH: &str = "health";
+
+pub(super) fn health_words(node: &Node) -> Vec<String> {
+    let health = if health::is_ready(node) { "ready" } else { "failing" };
+    if counts(node) { vec![health.to_owned(), zone_key(node) + "\0" + health] } else { Vec::new() }
+}
+
 impl Pace {
     pub(super) fn new(rates: EvictionRates) -> Self {
         Self { rates, next: HashMap::new() }
     }
 
-    /// Whether this node may be drained now; counts as doing so if it needs it.
-    pub(super) fn allow(&mut self, node: &Node, all: &[Arc<Node>], now: Timestamp) -> Eviction {
-        let all = || all.iter().filter(|node| counts(node));
-        if all().next().is_some() && !all().any(|node| health::is_ready(node)) {
+    /// Whether this node may be drained now; counts as doing so if it needs it. `count` reads [`BY_HEALTH`].
+    pub(super) fn allow(&mut self, node: &Node, count: impl Fn(&str) -> usize, now: Timestamp) -> Eviction {
+        if count("ready") == 0 && count("failing") > 0 {
             return Eviction::Off;
         }
         if taints::is_evicting(node) {
             return Eviction::Allowed;
         }
-        let (mut size, mut failing) = (0_u32, 0_u32);
-        for other in all().filter(|other| zone(other) == zone(node)) {
-            size += 1;
-            failing += u32::from(!health::is_ready(other));
-        }
-        let mostly =
-            failing > 2 && f64::from(failing) >= f64::from(size) * self.rates.unhealthy && failing < size;
+        let [ready, failing] = ["ready", "failing"].map(|health| count(&(zone_key(node) + "\0" + health)));
+        let size = ready + failing;
+        let mostly = failing > 2 && failing as f64 >= size as f64 * self.rates.unhealthy && ready > 0;
         let rate = match mostly {
-            true if size as usize <= self.rates.small => 0.0,
+            true if size <= self.rates.small => 0.0,
             true => self.rates.reduced,
             false => self.rates.usual,
         };

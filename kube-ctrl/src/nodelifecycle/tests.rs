@@ -96,18 +96,26 @@ fn a_node_that_never_reported_gets_a_minute() {
     assert_eq!(health::silenced(&silenced, at("00:02:00")), None);
 }
 
+fn among(nodes: &[Arc<Node>]) -> impl Fn(&str) -> usize {
+    |word| nodes.iter().flat_map(|node| super::pace::health_words(node)).filter(|own| own == word).count()
+}
+
 #[test]
 fn nodes_are_drained_one_in_ten_seconds_and_never_all() {
     let up = || Arc::new(node(&[("Ready", "True")], json!([])));
     let down = || Arc::new(node(&[("Ready", "Unknown")], json!([])));
     let mut pace = Pace::default();
-    assert_eq!(pace.allow(&down(), &[down(), down()], at("00:00:00")), Eviction::Off);
+    assert_eq!(pace.allow(&down(), among(&[down(), down()]), at("00:00:00")), Eviction::Off);
     let some = [up(), up(), up(), down(), down()];
-    assert_eq!(pace.allow(&down(), &some, at("00:00:00")), Eviction::Allowed);
-    assert_eq!(pace.allow(&down(), &some, at("00:00:09")), Eviction::Later);
-    assert_eq!(pace.allow(&down(), &some, at("00:00:10")), Eviction::Allowed);
+    assert_eq!(pace.allow(&down(), among(&some), at("00:00:00")), Eviction::Allowed);
+    assert_eq!(pace.allow(&down(), among(&some), at("00:00:09")), Eviction::Later);
+    assert_eq!(pace.allow(&down(), among(&some), at("00:00:10")), Eviction::Allowed);
     let most = [up(), down(), down(), down()];
-    assert_eq!(pace.allow(&down(), &most, at("01:00:00")), Eviction::Later, "most of a small zone is down");
+    assert_eq!(
+        pace.allow(&down(), among(&most), at("01:00:00")),
+        Eviction::Later,
+        "most of a small zone is down"
+    );
 }
 
 #[test]
@@ -121,12 +129,20 @@ fn zones_have_a_pace_of_their_own() {
     let (east, west) = (placed("east", "Unknown"), placed("west", "Unknown"));
     let all = [placed("east", "True"), east.clone(), east.clone(), east.clone(), west.clone()];
     let mut pace = Pace::new(EvictionRates { small: 3, ..EvictionRates::default() });
-    assert_eq!(pace.allow(&east, &all, at("00:00:00")), Eviction::Allowed);
-    assert_eq!(pace.allow(&west, &all, at("00:00:00")), Eviction::Allowed, "a zone of that name elsewhere");
-    assert_eq!(pace.allow(&east, &all, at("00:01:39")), Eviction::Later, "most of a large zone is down");
-    assert_eq!(pace.allow(&east, &all, at("00:01:40")), Eviction::Allowed);
+    assert_eq!(pace.allow(&east, among(&all), at("00:00:00")), Eviction::Allowed);
+    assert_eq!(
+        pace.allow(&west, among(&all), at("00:00:00")),
+        Eviction::Allowed,
+        "a zone of that name elsewhere"
+    );
+    assert_eq!(
+        pace.allow(&east, among(&all), at("00:01:39")),
+        Eviction::Later,
+        "most of a large zone is down"
+    );
+    assert_eq!(pace.allow(&east, among(&all), at("00:01:40")), Eviction::Allowed);
     let mut never = Pace::new(EvictionRates { usual: 0.0, ..EvictionRates::default() });
-    assert_eq!(never.allow(&west, &all, at("00:00:00")), Eviction::Later);
+    assert_eq!(never.allow(&west, among(&all), at("00:00:00")), Eviction::Later);
 }
 
 #[test]
@@ -142,9 +158,9 @@ fn excluded_nodes_do_not_count_and_a_tainted_one_waits_for_nobody() {
         json!({"spec": {"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoExecute"}]}}),
     );
     let mut pace = Pace::new(EvictionRates { usual: 0.0, ..EvictionRates::default() });
-    assert_eq!(pace.allow(&down, &[excluded, down.clone()], at("00:00:00")), Eviction::Off);
+    assert_eq!(pace.allow(&down, among(&[excluded, down.clone()]), at("00:00:00")), Eviction::Off);
     assert_eq!(
-        pace.allow(&down, &[node("True", json!({})), down.clone()], at("00:00:00")),
+        pace.allow(&down, among(&[node("True", json!({})), down.clone()]), at("00:00:00")),
         Eviction::Allowed
     );
 }

@@ -69,6 +69,10 @@ impl State {
         self.indexes.iter().find(|known| known.name == index).map(|index| index.get(word)).unwrap_or_default()
     }
 
+    pub(super) fn count(&self, index: &str, word: &str) -> usize {
+        self.indexes.iter().find(|known| known.name == index).map_or(0, |index| index.count(word))
+    }
+
     /// The objects under the word that has the fewest.
     pub(super) fn rarest(&self, index: &str, words: &[String]) -> Vec<Arc<dyn Object>> {
         let index = self.indexes.iter().find(|known| known.name == index);
