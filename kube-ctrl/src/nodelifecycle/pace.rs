@@ -81,7 +81,11 @@ pub(super) const BY_HEALTH: &str = "health";
 
 pub(super) fn health_words(node: &Node) -> Vec<String> {
     let health = if health::is_ready(node) { "ready" } else { "failing" };
-    if counts(node) { vec![health.to_owned(), zone_key(node) + "\0" + health] } else { Vec::new() }
+    if counts(node) { vec![health.to_owned(), in_zone(node, health)] } else { Vec::new() }
+}
+
+fn in_zone(node: &Node, health: &str) -> String {
+    zone_key(node) + "\0" + health
 }
 
 impl Pace {
@@ -97,7 +101,7 @@ impl Pace {
         if taints::is_evicting(node) {
             return Eviction::Allowed;
         }
-        let [ready, failing] = ["ready", "failing"].map(|health| count(&(zone_key(node) + "\0" + health)));
+        let [ready, failing] = ["ready", "failing"].map(|health| count(&in_zone(node, health)));
         let size = ready + failing;
         let mostly = failing > 2 && failing as f64 >= size as f64 * self.rates.unhealthy && ready > 0;
         let rate = match mostly {

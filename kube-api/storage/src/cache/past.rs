@@ -40,7 +40,9 @@ impl Cache {
         let Some(last) = last.filter(|last| *last > after) else { return Err(expired) };
         let mut left = room;
         let replayed = tokio::time::timeout(READY_WITHIN, self.replay(&filter, after, last, &mut left)).await;
-        permit.into_iter().for_each(|permit| rest(permit, 1.0 - left as f64 / room as f64));
+        if let Some(permit) = permit {
+            rest(permit, 1.0 - left as f64 / room as f64);
+        }
         let mut missed = replayed.ok().flatten().ok_or(expired)?;
         missed.retain(|delivery| delivery.revision() <= watcher.revision);
         watcher.begin_with(missed);

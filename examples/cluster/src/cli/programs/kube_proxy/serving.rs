@@ -75,15 +75,17 @@ impl Serving {
 
     /// Answers until `shutdown`; ends before only if it cannot and has to.
     pub(crate) async fn run(self, shutdown: CancellationToken) -> Failure {
-        let health = listen(self.health, self.state.clone(), State::health);
-        let metrics = listen(self.metrics, self.state.clone(), State::people);
-        let both = async { tokio::try_join!(health, metrics) };
-        match shutdown.run_until_cancelled(both).await {
-            Some(Err(error)) if self.hard_fail => error,
-            Some(Err(error)) => {
-                tracing::error!(%error, "failed to serve health and metrics");
-                std::future::pending().await
+        let serve = async |address, answer| match listen(address, self.state.clone(), answer).await {
+            Err(error) if !self.hard_fail => {
+                tracing::error!(%error, "failed to serve kube-proxy's health or metrics");
+                Ok(())
             }
+            ended => ended,
+        };
+        let both =
+            async { tokio::try_join!(serve(self.health, State::health), serve(self.metrics, State::people)) };
+        match shutdown.run_until_cancelled(both).await {
+            Some(Err(error)) => error,
             _ => std::future::pending().await,
         }
     }
