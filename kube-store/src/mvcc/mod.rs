@@ -34,6 +34,8 @@ pub(crate) use record::Change;
 pub(crate) use record::checksum;
 pub(crate) use scan::{Counts, Scan};
 pub(crate) use state::State;
+#[cfg(feature = "server")]
+pub(crate) use version::Version;
 
 #[cfg(test)]
 mod tests;

@@ -16,8 +16,8 @@ pub(crate) struct Version {
     model: Option<Arc<Model>>,
     /// Of the value before it was packed.
     length: u32,
-    pub(super) sub: u32,
-    pub(super) revision: Revision,
+    pub(crate) sub: u32,
+    pub(crate) revision: Revision,
     pub(super) lease: i64,
     created: Revision,
     number: i64,
@@ -25,7 +25,7 @@ pub(crate) struct Version {
 
 impl Version {
     /// With its key, which the index holds.
-    pub(super) fn new(kv: KeyValue, sub: u32) -> (Bytes, Self) {
+    pub(crate) fn new(kv: KeyValue, sub: u32) -> (Bytes, Self) {
         let KeyValue { key, value, create_revision: created, mod_revision: revision, version: number, lease } =
             kv;
         (key, Self { value, model: None, length: 0, sub, revision, lease, created, number })
@@ -41,11 +41,11 @@ impl Version {
         self.model.as_ref().map_or_else(|| self.value.clone(), |model| model.unpack(&self.value, self.length))
     }
 
-    pub(super) fn kv(&self, key: &Bytes) -> KeyValue {
+    pub(crate) fn kv(&self, key: &Bytes) -> KeyValue {
         KeyValue { key: key.clone(), value: self.value(), ..self.counters() }
     }
 
-    pub(super) fn is_live(&self) -> bool {
+    pub(crate) fn is_live(&self) -> bool {
         self.number > 0
     }
 
@@ -57,7 +57,7 @@ impl Version {
         compare.holds(Some(&kv))
     }
 
-    pub(super) fn pack(&mut self, key: &Bytes, packer: &mut Packer) {
+    pub(crate) fn pack(&mut self, key: &Bytes, packer: &mut Packer) {
         if self.model.is_none()
             && let Some(Packed { bytes, model, length }) = packer.pack(key, &self.value)
         {

@@ -5,7 +5,9 @@ use std::fs::File;
 use futures::StreamExt;
 use kube_store::engine::{LogEngine, MemoryEngine};
 use kube_store::raft::{LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore, force_new_cluster};
-use kube_store::{Config, EmbeddedStore, Error, SnapshotCheck, Store, StoreExt, WatchRequest, snapshot};
+use kube_store::{
+    Config, EmbeddedStore, Error, RangeRequest, SnapshotCheck, Store, StoreExt, WatchRequest, snapshot,
+};
 
 async fn open(network: &LocalNetwork, disk: &MemoryEngine, config: RaftConfig) -> RaftStore {
     let id = config.id;
@@ -99,4 +101,25 @@ async fn a_snapshot_that_was_compacted_at_a_deletion_is_restored() {
         assert_eq!(store.put("next", "1").await.unwrap(), head + 1);
         assert_eq!(watch.next().await.unwrap().unwrap().events[0].kv.mod_revision, head + 1);
     }
+}
+
+#[tokio::test]
+async fn a_snapshot_of_several_pages_has_every_version() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
+    let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));
+    let store = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap();
+    for number in 0..3000 {
+        let value = format!("{number} {}", "so alike that it is packed ".repeat(20));
+        store.put(format!("{}", number * 7 % 2500), value).await.unwrap();
+    }
+    store.compact(2700).await.unwrap();
+    let versions = async |store: &EmbeddedStore| {
+        let at = |revision| store.range(RangeRequest::default().at_revision(revision));
+        [at(2700).await, at(3001).await].map(|range| range.unwrap().kvs)
+    };
+    let written = versions(&store).await;
+    drop(store);
+    snapshot::save(disk, File::create_new(&file).unwrap()).await.unwrap();
+    EmbeddedStore::restore(&restored, &file, SnapshotCheck::Required).await.unwrap();
+    assert_eq!(versions(&EmbeddedStore::open(&restored, Config::default()).await.unwrap()).await, written);
 }

@@ -12,9 +12,10 @@ use prost::Message;
 use super::bolt::write::{Bucket, Writer};
 use super::{checksum, convert};
 use crate::etcd::r#gen::etcdserverpb as pb;
+use crate::mvcc::Version;
 use crate::{
-    Error, Event, EventKind, KeyRange, KeyValue, LeaseRequest, LeaseResponse, RangeRequest, Result, Revision,
-    Store, WatchRequest,
+    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Packer, RangeRequest, RangeResponse, Result,
+    Revision, Store, WatchRequest,
 };
 
 /// Name of etcd's bucket of versions.
@@ -32,16 +33,21 @@ pub(super) const FINISHED: &str = "finishedCompactRev";
 const EMPTY: [&str; 8] =
     ["alarm", "auth", "authRoles", "authUsers", "cluster", "members", "members_removed", LEASES];
 
-/// Everything kept at one revision. Holds references into the store's memory where the store has one.
+/// Keys that are read at once, and unpacked meanwhile.
+const PAGE: usize = 1024;
+
+/// Everything kept at one revision, with packed values.
 #[derive(Debug)]
 pub(super) struct History {
     pub(super) revision: Revision,
     pub(super) compacted: Revision,
-    /// The keys as they were at `compacted`, and which change of its transaction wrote each, in that order.
-    base: Vec<(KeyValue, i64)>,
+    /// The keys as they were at `compacted`, in the order in which they were written.
+    base: Vec<Kept>,
     /// What happened after it, in order.
-    changes: Vec<Event>,
+    changes: Vec<Kept>,
 }
+
+type Kept = (Bytes, Version);
 
 impl History {
     /// Reads it up to `revision`, or to the current one.
@@ -58,11 +64,8 @@ impl History {
     }
 
     async fn between(store: &dyn Store, compacted: Revision, revision: Revision) -> Result<Self> {
-        let mut base = Vec::new();
-        if compacted > 0 {
-            let kvs = store.range(RangeRequest::default().at_revision(compacted)).await?.kvs;
-            base = placed(kvs, store.places(compacted).await?.as_ref());
-        }
+        let mut packer = Packer::default();
+        let base = if compacted > 0 { base(store, compacted, &mut packer).await? } else { Vec::new() };
         let mut changes = Vec::new();
         // Revision 1 is that of an empty store.
         let mut seen = compacted.max(1);
@@ -71,7 +74,9 @@ impl History {
             while seen < revision {
                 let response = watch.next().await.ok_or_else(Error::closed)??;
                 seen = response.revision;
-                changes.extend(response.events);
+                let events = response.events.into_iter().zip(0..);
+                changes.extend(events.map(|(event, sub)| keep(event.kv, sub, &mut packer)));
+                tokio::task::coop::consume_budget().await;
             }
         }
         Ok(Self { revision, compacted, base, changes })
@@ -79,21 +84,14 @@ impl History {
 
     /// Each version as an entry of etcd's database, in order.
     fn entries(&self) -> impl Iterator<Item = (&Bytes, Vec<u8>, Vec<u8>)> {
-        let base = self.base.iter().map(|(kv, place)| (EventKind::Put, kv, *place));
-        let mut last = (0, 0);
-        let changes = self.changes.iter().map(move |event| {
-            let revision = event.kv.mod_revision;
-            last = (revision, if revision == last.0 { last.1 + 1 } else { 0 });
-            (event.kind, &event.kv, last.1)
-        });
-        base.chain(changes).map(|(kind, kv, place)| {
-            let (mut key, deleted) = (revision_key(kv.mod_revision, place), kind == EventKind::Delete);
-            key.extend(deleted.then_some(b't'));
-            let message = match deleted {
-                true => pb::KeyValue { key: kv.key.clone(), ..Default::default() },
-                false => convert::key_value(kv.clone()),
+        self.base.iter().chain(&self.changes).map(|(name, version)| {
+            let mut key = revision_key(version.revision, version.sub.into());
+            key.extend((!version.is_live()).then_some(b't'));
+            let message = match version.is_live() {
+                true => convert::key_value(version.kv(name)),
+                false => pb::KeyValue { key: name.clone(), ..Default::default() },
             };
-            (&kv.key, key, message.encode_to_vec())
+            (name, key, message.encode_to_vec())
         })
     }
 
@@ -101,9 +99,9 @@ impl History {
     /// all when no key is left.
     pub(super) fn hash(&self) -> u32 {
         let mut changed: BTreeMap<_, _> =
-            self.changes.iter().map(|event| (&event.kv.key, event.kind)).collect();
-        let unchanged = self.base.iter().filter(|(kv, _)| !changed.contains_key(&kv.key)).count();
-        if unchanged == 0 && changed.values().all(|kind| *kind == EventKind::Delete) {
+            self.changes.iter().map(|(key, version)| (key, version.is_live())).collect();
+        let unchanged = self.base.iter().filter(|(key, _)| !changed.contains_key(key)).count();
+        if unchanged == 0 && changed.values().all(|is_live| !is_live) {
             changed.clear();
         }
         let mut hash = checksum::Crc32c::default();
@@ -170,22 +168,32 @@ impl History {
     }
 }
 
-/// Keys with their places in their transactions, in that order. Where a store does not know them they are made anew: the
-/// keys that one transaction wrote count from 0 in their order.
-fn placed(mut kvs: Vec<KeyValue>, places: Option<&BTreeMap<Bytes, u32>>) -> Vec<(KeyValue, i64)> {
-    kvs.sort_by(|a, b| (a.mod_revision, &a.key).cmp(&(b.mod_revision, &b.key)));
-    let mut last = (0, 0);
-    let mut base: Vec<_> = kvs
-        .into_iter()
-        .map(|kv| {
-            last = (kv.mod_revision, if kv.mod_revision == last.0 { last.1 + 1 } else { 0 });
-            let known = places.map(|places| places.get(&kv.key).copied().unwrap_or(0).into());
-            let place = known.unwrap_or(last.1);
-            (kv, place)
-        })
-        .collect();
-    base.sort_by_key(|(kv, place)| (kv.mod_revision, *place));
-    base
+fn keep(kv: KeyValue, sub: u32, packer: &mut Packer) -> Kept {
+    let (key, mut version) = Version::new(kv, sub);
+    version.pack(&key, packer);
+    (key, version)
+}
+
+/// The keys at a revision, in the order in which they were written. Where a store does not know the sub-revisions they are made anew:
+/// the keys that one transaction wrote count from 0 in their order.
+async fn base(store: &dyn Store, revision: Revision, packer: &mut Packer) -> Result<Vec<Kept>> {
+    let (places, mut base) = (store.places(revision).await?, Vec::<Kept>::new());
+    let mut request = RangeRequest::default().at_revision(revision).with_limit(PAGE);
+    loop {
+        let RangeResponse { kvs, more, .. } = store.range(request.clone()).await?;
+        base.extend(kvs.into_iter().map(|kv| keep(kv, 0, packer)));
+        let Some((last, _)) = base.last().filter(|_| more) else { break };
+        request.range = KeyRange::From([last, &b"\0"[..]].concat().into());
+        tokio::task::yield_now().await;
+    }
+    base.sort_by_key(|(_, version)| version.revision);
+    for written in base.chunk_by_mut(|a, b| a.1.revision == b.1.revision) {
+        for ((key, version), anew) in written.iter_mut().zip(0..) {
+            version.sub = places.as_ref().map_or(anew, |places| places.get(key).copied().unwrap_or(0));
+        }
+        written.sort_by_key(|(_, version)| version.sub);
+    }
+    Ok(base)
 }
 
 /// The form of a revision in etcd's database.
