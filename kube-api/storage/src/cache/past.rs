@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use kube_api_schema::error::{Error, Result};
-use kube_store::{Revision, WatchRequest};
+use kube_store::{RangeRequest, Revision, WatchRequest};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::change::Change;
@@ -33,6 +33,9 @@ impl Cache {
             Err(expired @ Error::Expired(_)) if self.0.replay_bytes > 0 => expired,
             other => return other,
         };
+        if let Some(watcher) = self.unchanged(&filter, after, bookmarks).await {
+            return Ok(watcher);
+        }
         let Some((room, permit)) = self.room(&filter) else { return Err(expired) };
         let mut watcher = self.watch(filter.clone(), Start::Now, bookmarks)?;
         // A change, since the store tells of nothing else by itself. Those after the watcher's start it gets anyway.
@@ -47,6 +50,18 @@ impl Cache {
         missed.retain(|delivery| delivery.revision() <= watcher.revision);
         watcher.begin_with(missed);
         Ok(watcher)
+    }
+
+    /// Begins a watch of one object that has not changed after a revision, as are most of a kubelet's after a restart.
+    async fn unchanged(&self, filter: &Filter, after: Revision, bookmarks: bool) -> Option<Watcher> {
+        let (_, name) =
+            filter.exact_field().filter(|(field, name)| *field == "metadata.name" && !name.contains('/'))?;
+        let key = [&filter.prefix, name.as_bytes()].concat();
+        let watcher = self.watch(filter.clone(), Start::Now, bookmarks).ok()?;
+        self.entry(&key).filter(|entry| entry.revision() <= after)?;
+        // A restored store has compacted the revisions at which the client may have seen something else.
+        self.0.store.range(RangeRequest::key(key).at_revision(after).count_only()).await.ok()?;
+        Some(watcher)
     }
 
     /// How many bytes a replay may read; `None` if listing again is cheaper.

@@ -103,6 +103,28 @@ async fn narrow_watches_list_again_while_others_read_the_past() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_watch_of_an_unchanged_object_outlasts_a_restart() {
+    let store = Arc::new(MemoryStore::new());
+    let put = async |name: &str| {
+        store.put(format!("/x/{name}"), json!({"metadata": {"name": name}}).to_string()).await.unwrap()
+    };
+    let [_, seen, changed] = [put("same").await, put("changed").await, put("changed").await];
+    let (restarted, wide) = cache(&store, FRUGAL[1], 64 << 10).await;
+    let watch = async |name: &str| {
+        let fields = FieldSelector::parse(&format!("metadata.name={name}")).unwrap();
+        restarted.watch_after(Filter { fields, labels: <_>::default(), ..wide.clone() }, seen, false).await
+    };
+    for name in ["changed", "absent"] {
+        assert!(matches!(watch(name).await, Err(Error::Expired(_))), "{name}");
+    }
+    let mut same = watch("same").await.unwrap();
+    store.compact(changed).await.unwrap();
+    assert!(matches!(watch("same").await, Err(Error::Expired(_))), "as after a restore");
+    restarted.wait_for(put("same").await).await.unwrap();
+    assert!(matches!(told(&mut same)[..], [(ChangeKind::Modified, _)]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_history_grows_with_the_objects() {
     let store = Arc::new(MemoryStore::new());
     let (full, some) = cache(&store, ("secrets", false), 1).await;
