@@ -20,6 +20,7 @@ use crate::{Clock, Config, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Node;
+use kube::Api;
 use pace::Pace;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -31,6 +32,7 @@ const LEASES: &str = "kube-node-lease";
 /// The controller `node-controller`: conditions, taints and the readiness of pods follow a node's heartbeats.
 #[derive(Debug)]
 pub struct NodeLifecycleController {
+    informers: Arc<Informers>,
     nodes: Informer<Node>,
     leases: Informer<Lease>,
     pods: Informer<Pod>,
@@ -63,6 +65,7 @@ impl NodeLifecycleController {
         let nodes: Informer<Node> = informers.get();
         nodes.index(pace::BY_HEALTH, pace::health_words);
         Self {
+            informers: Arc::clone(informers),
             nodes,
             leases: informers.get(),
             pods,
@@ -97,6 +100,14 @@ impl NodeLifecycleController {
         let first = memory.insert(name.to_owned(), probe.shifted(-step)).is_none();
         (probe, first)
     }
+
+    /// Reads a Lease past the cache, which may lag when the control plane is busy. The controller's role permits that since 1.37.
+    async fn refresh_lease(&self, name: &str) -> Result<()> {
+        if self.informers.is_at_least(37).await? {
+            self.leases.absorb(Api::namespaced(self.informers.client(), LEASES).get(name).await?);
+        }
+        Ok(())
+    }
 }
 
 impl Reconcile for NodeLifecycleController {
@@ -123,7 +134,12 @@ impl Reconcile for NodeLifecycleController {
             self.memory.lock().remove(&key.name);
             return Ok(None);
         };
-        let (probe, first) = self.probe(&node, &key.name);
+        let (mut probe, first) = self.probe(&node, &key.name);
+        let is_overdue =
+            health::is_ready(&node) && health::is_silent(&node, &probe, self.grace, self.clock.now());
+        if is_overdue && self.refresh_lease(&key.name).await.is_ok() {
+            (probe, _) = self.probe(&node, &key.name);
+        }
         let count = |word: &str| self.nodes.count_by_index(pace::BY_HEALTH, word);
         let eviction = self.pace.lock().allow(&node, count, self.clock.steady());
         let pods = if health::is_ready(&node) { Vec::new() } else { self.pods.by_index(BY_NODE, &key.name) };

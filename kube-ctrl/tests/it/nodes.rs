@@ -4,9 +4,12 @@ use super::cluster::{Cluster, Server, on_both};
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
-use kube_ctrl::Clock;
+use kube_ctrl::nodelifecycle::NodeLifecycleController;
+use kube_ctrl::runner::{Action, Informers, Key, Reconcile};
+use kube_ctrl::{Clock, Config};
 use serde_json::{Value, json};
 use std::cell::Cell;
+use std::sync::Arc;
 use std::time::Duration;
 
 on_both!(
@@ -86,6 +89,28 @@ async fn pods_of_a_silent_node_are_marked_and_evicted_and_the_node_may_return(se
     nodes.patch_status("dead", &PatchParams::default(), &Patch::Merge(body)).await.unwrap();
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(taints(&nodes.get("dead").await.unwrap()), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lagging_lease_cache_makes_no_node_not_ready() {
+    let cluster = Cluster::start(Server::Recent, &["node-ipam-controller"]).await;
+    // Nothing feeds these informers.
+    let informers = Arc::new(Informers::new(cluster.client.clone(), 1));
+    let controller =
+        NodeLifecycleController::new(&informers, &Config { clock: cluster.clock, ..Config::default() });
+    let is_marked = async |name: &str| {
+        let view = controller.observe(&Key::cluster(name)).await.unwrap().unwrap();
+        let plan = controller.plan(&view, cluster.clock.now());
+        plan.actions.iter().any(|action| matches!(action, Action::UpdateStatus(_)))
+    };
+    for name in ["alive", "dead"] {
+        cluster.create_node(name).await;
+        informers.get::<Node>().apply(Api::all(cluster.client.clone()).get(name).await.unwrap());
+        assert!(!is_marked(name).await);
+    }
+    cluster.keep_alive("alive");
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!([is_marked("alive").await, is_marked("dead").await], [false, true]);
 }
 
 async fn if_all_nodes_fail_nothing_is_evicted(server: Server) {
