@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::Method;
 use serde_json::json;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::ledger::Trail;
 use super::link::Link;
@@ -68,31 +68,37 @@ impl Node {
     }
 
     async fn renew(&self) {
-        let (path, mut revision) = (format!("{LEASES}/{}", self.name), None);
         let (_, own, _) =
             self.link.insist(&Method::GET, &format!("/api/v1/nodes/{}", self.name), Default::default()).await;
         let uid = read(&own).metadata.uid;
         // Spread over the period, as nodes that were started one by one are.
         let mut next = Instant::now() + RENEWAL.mul_f64((self.number * 37 % 1000) as f64 / 1000.0);
+        self.link.write(Method::POST, LEASES, &objects::lease(&self.name, &uid, None)).await;
+        let (mut renewed, mut revision) = (Instant::now(), None);
         loop {
-            if revision.is_none() {
-                self.link.write(Method::POST, LEASES, &objects::lease(&self.name, &uid, None)).await;
-                revision = Some(
-                    read(&self.link.insist(&Method::GET, &path, Default::default()).await.1)
-                        .metadata
-                        .revision(),
-                );
-            }
-            let renewed =
-                self.link.write(Method::PUT, &path, &objects::lease(&self.name, &uid, revision)).await;
-            revision = renewed.map(|lease| read(&lease).metadata.revision());
-            if revision.is_some() {
-                sleep_until(next).await;
-                next = Instant::now() + RENEWAL;
-            } else {
-                self.link.back_off().await;
+            // A kubelet gives up an attempt after the period, whatever Retry-After says.
+            match timeout(RENEWAL, self.renew_once(&uid, &mut revision)).await {
+                Ok(true) => {
+                    let silence = std::mem::replace(&mut renewed, Instant::now()).elapsed();
+                    self.link.ledger.silence.update(|longest| longest.max(silence));
+                    sleep_until(next).await;
+                    next = Instant::now() + RENEWAL;
+                }
+                Ok(false) => self.link.back_off().await,
+                Err(_) => self.link.ledger.calls.borrow_mut().push(RENEWAL),
             }
         }
+    }
+
+    async fn renew_once(&self, uid: &str, revision: &mut Option<u64>) -> bool {
+        let path = format!("{LEASES}/{}", self.name);
+        if revision.is_none() {
+            let (_, lease, _) = self.link.insist(&Method::GET, &path, Default::default()).await;
+            *revision = Some(read(&lease).metadata.revision());
+        }
+        let renewed = self.link.write(Method::PUT, &path, &objects::lease(&self.name, uid, *revision)).await;
+        *revision = renewed.map(|lease| read(&lease).metadata.revision());
+        revision.is_some()
     }
 
     /// Patches the status when it is due, or when the Node says that it is not ready.
