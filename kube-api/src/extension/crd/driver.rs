@@ -58,7 +58,8 @@ struct Definitions {
 /// A definition without the schemas, which are large, and what it serves.
 #[derive(Debug)]
 struct Known {
-    bytes: Bytes,
+    /// What it was read from.
+    entry: Weak<Entry>,
     outline: Value,
     basis: Value,
     rows: Arc<Rows>,
@@ -142,13 +143,11 @@ impl Definitions {
     async fn take(&mut self, entries: &[Arc<Entry>]) {
         let mut before = std::mem::take(&mut self.known);
         for entry in entries {
-            let bytes = entry.bytes();
             let known = before.remove(&entry.key);
-            // What is kept lies where it lay, and is large.
-            let is_same = known.as_ref().is_some_and(|known| known.bytes.as_ptr() == bytes.as_ptr());
+            let is_same = known.as_ref().is_some_and(|known| known.entry.as_ptr() == Arc::as_ptr(entry));
             let next = match known {
                 Some(known) if is_same => known,
-                known => match Known::read(self.kind.level(), bytes, known) {
+                known => match Known::read(self.kind.level(), entry, known) {
                     Ok(next) => next,
                     Err(error) => {
                         tracing::error!(key = ?entry.key, %error, "skipping malformed CRD");
@@ -211,8 +210,8 @@ impl Definitions {
 
 impl Known {
     /// Reads a definition; rows that would be the same stay.
-    fn read(level: Level, bytes: Bytes, before: Option<Self>) -> Result<Self> {
-        let mut definition: Value = serde_json::from_slice(&bytes).map_err(Error::internal)?;
+    fn read(level: Level, entry: &Arc<Entry>, before: Option<Self>) -> Result<Self> {
+        let mut definition: Value = serde_json::from_slice(&entry.bytes()).map_err(Error::internal)?;
         let basis = basis(&definition);
         let rows = match before {
             Some(before) if before.basis == basis => before.rows,
@@ -224,6 +223,24 @@ impl Known {
         if let Some(spec) = definition.get_mut("spec").and_then(Value::as_object_mut) {
             spec.remove("versions");
         }
-        Ok(Self { bytes, outline: definition, basis, rows })
+        Ok(Self { entry: Arc::downgrade(entry), outline: definition, basis, rows })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube_api_kinds::kinds::Kinds;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_unchanged_crd_is_not_parsed_again() {
+        let kind = Kinds::builtin().find(GROUP, "v1", PLURAL).unwrap().clone();
+        let stored = Bytes::from(r#"{"metadata":{"name":"as.example.com"}}"#);
+        let at = |revision| [Arc::new(Entry::new(&kind, "/a".into(), stored.clone(), revision).unwrap())];
+        let (mut definitions, first) = (Definitions { kind: kind.clone(), known: BTreeMap::new() }, at(2));
+        // It yields after each that it has parsed.
+        let mut parses = |entries: &[_]| definitions.take(entries).now_or_never().is_none();
+        assert_eq!([parses(&first), parses(&first), parses(&at(3))], [true, false, true]);
     }
 }
