@@ -137,8 +137,13 @@ impl Reconcile for NodeLifecycleController {
         let (mut probe, first) = self.probe(&node, &key.name);
         let is_overdue =
             health::is_ready(&node) && health::is_silent(&node, &probe, self.grace, self.clock.now());
-        if is_overdue && self.refresh_lease(&key.name).await.is_ok() {
-            (probe, _) = self.probe(&node, &key.name);
+        if is_overdue {
+            match self.refresh_lease(&key.name).await {
+                Ok(()) => (probe, _) = self.probe(&node, &key.name),
+                Err(error) => {
+                    tracing::info!(node = key.name, %error, "failed to get the node's Lease, using the cached one")
+                }
+            }
         }
         let count = |word: &str| self.nodes.count_by_index(pace::BY_HEALTH, word);
         let eviction = self.pace.lock().allow(&node, count, self.clock.steady());

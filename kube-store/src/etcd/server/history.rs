@@ -182,8 +182,9 @@ async fn base(store: &dyn Store, revision: Revision, packer: &mut Packer) -> Res
     loop {
         let RangeResponse { kvs, more, .. } = store.range(request.clone()).await?;
         base.extend(kvs.into_iter().map(|kv| keep(kv, 0, packer)));
-        let Some((last, _)) = base.last().filter(|_| more) else { break };
-        request.range = KeyRange::From([last, &b"\0"[..]].concat().into());
+        let next = base.last().filter(|_| more).and_then(|(last, _)| KeyRange::Key(last.clone()).end());
+        let Some(next) = next else { break };
+        request.range = KeyRange::From(next);
         tokio::task::yield_now().await;
     }
     base.sort_by_key(|(_, version)| version.revision);

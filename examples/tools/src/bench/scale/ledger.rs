@@ -17,7 +17,7 @@ pub(super) struct Ledger {
     /// Watches that had to list again.
     pub(super) relists: Cell<usize>,
     /// The longest time between two renewals of a node's Lease.
-    pub(super) silence: Cell<Duration>,
+    pub(super) lease_gap: Cell<Duration>,
     /// The first answer that no client expects; it ends the run.
     pub(super) trouble: RefCell<Option<String>>,
 }

@@ -79,8 +79,8 @@ impl Node {
             // A kubelet gives up an attempt after the period, whatever Retry-After says.
             match timeout(RENEWAL, self.renew_once(&uid, &mut revision)).await {
                 Ok(true) => {
-                    let silence = std::mem::replace(&mut renewed, Instant::now()).elapsed();
-                    self.link.ledger.silence.update(|longest| longest.max(silence));
+                    let gap = std::mem::replace(&mut renewed, Instant::now()).elapsed();
+                    self.link.ledger.lease_gap.update(|longest| longest.max(gap));
                     sleep_until(next).await;
                     next = Instant::now() + RENEWAL;
                 }

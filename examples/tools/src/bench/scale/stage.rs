@@ -116,7 +116,7 @@ impl Stage {
             ("peak-mib", Some(self.plane.peak()?)),
             ("call-p99-ms", p99(ledger.calls.take())),
             ("pod-start-p99-ms", p99(ledger.starts.take())),
-            ("lease-gap-s", Some(ledger.silence.take().as_secs_f64())),
+            ("lease-gap-s", Some(ledger.lease_gap.take().as_secs_f64())),
             ("false-alarms", counted(self.world.borrow().false_alarms)),
             ("refused", counted(ledger.refused.take())),
             ("relists", counted(ledger.relists.take())),
