@@ -63,7 +63,8 @@ pub(super) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
     if let Ok(socket) = Socket::of(dir)
         && runs(&socket).await
     {
-        return Server::new(&socket.url(), None)?.snapshot(file.into(), SNAPSHOT_PATIENCE).await;
+        let saved = Server::new(&socket.url(), None)?.snapshot(file.into(), SNAPSHOT_PATIENCE).await;
+        return saved.map_err(|error| format!("failed to save the etcd snapshot: {error}").into());
     }
     if !exists(dir) {
         return Err(format!("{} has no store: is this a control plane node?", dir.display()).into());
