@@ -1,0 +1,26 @@
+//! Skips and deadlines for this repository's own tests. It is a dev-dependency only, and is not published.
+//!
+//! ```
+//! # async fn test(is_ready: impl Fn() -> bool) {
+//! use std::time::Duration;
+//!
+//! use test_support::{Deadline, require_programs};
+//!
+//! if !require_programs(&["etcdctl"]) {
+//!     return;
+//! }
+//! let deadline = Deadline::start();
+//! while !is_ready() {
+//!     deadline.sleep(Duration::from_millis(5)).await;
+//! }
+//! # }
+//! ```
+//!
+//! - [`skip`] and the `require` functions report a test that cannot run on this machine, and fail it under `CI=true`.
+//! - [`Deadline`] ends a polling loop whose condition never holds.
+
+mod deadline;
+mod skip;
+
+pub use deadline::Deadline;
+pub use skip::{require, require_programs, require_root, skip};
