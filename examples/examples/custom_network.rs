@@ -102,15 +102,17 @@ async fn namespace() -> Option<(Child, String)> {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() {
-    let Some(((_first, one), (_second, two))) = namespace().await.zip(namespace().await) else {
-        return println!("SKIPPED: network namespaces need root");
-    };
+async fn main() -> Result<(), &'static str> {
+    let ((_first, one), (_second, two)) =
+        namespace().await.zip(namespace().await).ok_or("network namespaces need root")?;
     network_checks().run(&NetworkHarness::new(Arc::new(Offline::default()), [one, two])).await;
     println!("the offline network passes the contract suite");
+    Ok(())
 }
 
 #[test]
 fn it_passes_the_contract_suite() {
-    main();
+    if test_support::require_root() && test_support::require_programs(&["unshare"]) {
+        main().unwrap();
+    }
 }

@@ -2,6 +2,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cni_client::{Attachment, Client, Config, Error, NetworkList};
+use test_support::{require, require_programs, require_root};
 
 /// Debian's place for plugins, and upstream's.
 const PLUGIN_DIRS: [&str; 2] = ["/usr/lib/cni", "/opt/cni/bin"];
@@ -47,21 +48,8 @@ fn wrapped(dir: &Path, host: &str, plugins: &[&str]) -> PathBuf {
 }
 
 fn can_run() -> bool {
-    let root = Command::new("id").arg("-u").output().is_ok_and(|o| o.stdout == b"0\n");
     let plugins = PLUGIN_DIRS.iter().any(|dir| Path::new(dir).join("bridge").exists());
-    let reason = match (root, plugins, ip(&["netns", "list"])) {
-        (false, ..) => "it needs root",
-        (_, false, _) => "it needs the reference plugins (containernetworking-plugins)",
-        (.., false) => "it needs iproute2",
-        _ => return true,
-    };
-    report_skip(reason);
-    false
-}
-
-fn report_skip(reason: &str) {
-    // Not eprintln!, which the test harness keeps to itself.
-    let _ = std::io::Write::write_fmt(&mut std::io::stderr(), format_args!("SKIPPED: {reason}\n"));
+    require_root() && require(plugins, "needs the reference CNI plugins") && require_programs(&["ip"])
 }
 
 fn network(dir: &Path) -> NetworkList {
@@ -91,7 +79,9 @@ async fn root_the_reference_plugins_attach_check_and_detach() {
     assert!(client.version("bridge").await.unwrap().contains(&"1.0.0".to_owned()));
     let result = client.add(&network, &attachment).await.unwrap();
     assert_eq!(result.ips[0].address.to_string(), "10.212.0.2/24");
-    assert!(ip(&["netns", "exec", &namespaces.container, "ping", "-c1", "-W2", "10.212.0.1"]) || no_ping());
+    if require_programs(&["ping"]) {
+        assert!(ip(&["netns", "exec", &namespaces.container, "ping", "-c1", "-W2", "10.212.0.1"]));
+    }
     client.check(&network, &attachment).await.unwrap();
 
     assert!(ip(&["-n", &namespaces.container, "link", "set", "eth0", "down"]));
@@ -105,8 +95,4 @@ async fn root_the_reference_plugins_attach_check_and_detach() {
     let again = client.add(&network, &attachment).await.unwrap();
     assert_eq!(again.ips.len(), 1, "an address is free again");
     client.del(&network, &attachment).await.unwrap();
-}
-
-fn no_ping() -> bool {
-    Command::new("ping").arg("-V").output().is_err()
 }

@@ -1,8 +1,8 @@
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use cri_client::Client;
+use test_support::{require, require_programs, require_root};
 
 use crate::image;
 
@@ -15,30 +15,19 @@ pub(crate) struct Containerd {
 
 pub(crate) const IMAGE: &str = "localhost/busybox:test";
 
-/// What the test wants of the machine, or why it can't run here.
-fn requirements() -> Result<PathBuf, &'static str> {
-    let root = Command::new("id").arg("-u").output().is_ok_and(|o| o.stdout == b"0\n");
-    let installed = |program: &str| Command::new(program).arg("--version").output().is_ok();
+/// The path of busybox, or `None` if the test is skipped.
+fn requirements() -> Option<PathBuf> {
     let busybox = ["/bin/busybox", "/usr/bin/busybox"].into_iter().map(PathBuf::from).find(|p| p.exists());
-    match (root, installed("containerd") && installed("runc"), busybox) {
-        (false, ..) => Err("it needs root"),
-        (_, false, _) => Err("it needs containerd and runc"),
-        (.., None) => Err("it needs busybox-static"),
-        (.., Some(busybox)) => Ok(busybox),
-    }
+    let can_run = require_root()
+        && require_programs(&["containerd", "runc"])
+        && require(busybox.is_some(), "needs busybox-static");
+    busybox.filter(|_| can_run)
 }
 
 impl Containerd {
     /// Starts containerd, or says on stderr why the calling test is skipped.
     pub(crate) async fn start() -> Option<Self> {
-        let busybox = match requirements() {
-            Ok(busybox) => busybox,
-            Err(reason) => {
-                // Not eprintln!, which the test harness keeps to itself.
-                let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
-                return None;
-            }
-        };
+        let busybox = requirements()?;
         let dir = tempfile::tempdir().expect("a temporary directory");
         write_config(dir.path());
         let child = spawn(dir.path());

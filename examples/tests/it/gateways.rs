@@ -1,7 +1,6 @@
 //! The Gateway API on an API server with the definitions that the proxy brings along, and with no more rights for it than `cluster` gives.
 
 use std::convert::Infallible;
-use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -226,8 +225,7 @@ async fn with_both_listeners(running: &Running) -> Pki {
 
 #[tokio::test]
 async fn requests_go_where_routes_say_and_statuses_follow_the_objects() {
-    if machine::node_ip().is_loopback() {
-        let _ = std::io::stderr().write_all(b"SKIPPED: endpoints need an address that is not loopback's\n");
+    if !test_support::require(!machine::node_ip().is_loopback(), "needs an address other than loopback") {
         return;
     }
     let running = Running::start().await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kube_api::Config;
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use crate::raw::{Admin, admin};
 
@@ -78,8 +79,9 @@ async fn further_ranges_have_further_addresses() {
     let range = json!({"metadata": {"name": "more"}, "spec": {"cidrs": ["203.0.113.0/24"]}});
     admin.post("/apis/networking.k8s.io/v1/servicecidrs", range).await.ok();
     let wanted = service("b", json!({"clusterIP": "203.0.113.10", "ports": ports()}));
+    let deadline = Deadline::start();
     while admin.post(SERVICES, wanted.clone()).await.code != 201 {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        deadline.sleep(std::time::Duration::from_millis(5)).await;
     }
     assert!(address(&admin, "c", json!({"ports": ports()})).await.starts_with("203.0.113."));
 }

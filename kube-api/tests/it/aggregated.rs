@@ -7,6 +7,7 @@ use kube_api::kinds::{Kinds, Scope};
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use crate::catalog::{NOTES, note, notes};
 use crate::custom::{DEFINITIONS, definition};
@@ -17,12 +18,13 @@ pub(crate) const SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 
 /// Waits until an APIService is there and in this condition.
 pub(crate) async fn until(admin: &Admin, name: &str, reason: &str) -> Value {
+    let deadline = Deadline::start();
     loop {
         let found = admin.get(&format!("{SERVICES}/{name}")).await;
         if found.code == 200 && found.json()["status"]["conditions"][0]["reason"] == reason {
             return found.json();
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
 }
 
@@ -80,7 +82,8 @@ async fn every_version_of_a_group_has_an_api_service() {
     admin.delete(&format!("{SERVICES}/v1.example.com")).await.ok();
     until(&admin, "v1.example.com", "Local").await;
     admin.delete(&format!("{DEFINITIONS}/widgets.example.com")).await.ok();
+    let deadline = Deadline::start();
     while admin.get(&format!("{SERVICES}/v1.example.com")).await.code != 404 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
 }

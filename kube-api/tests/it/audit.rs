@@ -15,6 +15,7 @@ use kube_api::audit::{
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
+use test_support::Deadline;
 use tower::ServiceExt;
 
 use crate::hooks::Hooks;
@@ -91,11 +92,12 @@ async fn a_watch_has_a_beginning_and_an_end() {
 
 /// The next event that comes.
 async fn next(sink: &MemorySink) -> Event {
+    let deadline = Deadline::start();
     loop {
         if let Some(event) = sink.take().into_iter().next() {
             return event;
         }
-        tokio::task::yield_now().await;
+        deadline.yield_now().await;
     }
 }
 

@@ -21,6 +21,7 @@ use kube_api::serve::{ClientCertificate, tls_config};
 use kube_api::{ApiServer, Body, Clock, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
+use test_support::Deadline;
 use tokio::io::duplex;
 use tower::ServiceExt;
 
@@ -155,8 +156,9 @@ impl Cluster {
 
     /// Waits until things are answered with this code.
     async fn answers(&self, code: u16) {
+        let deadline = Deadline::start();
         while self.admin.get(THINGS).await.code != code {
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            deadline.sleep(Duration::from_millis(5)).await;
         }
     }
 }

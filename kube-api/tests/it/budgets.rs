@@ -2,6 +2,7 @@
 
 use http::Method;
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use crate::raw::{Admin, admin};
 
@@ -37,8 +38,9 @@ async fn with_things(spec: Value) -> Admin {
     let spec = json!({"group": "a.example", "scope": "Cluster", "names": names, "versions": [version]});
     let crd = json!({"metadata": {"name": "things.a.example"}, "spec": spec});
     admin.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd).await.ok();
+    let deadline = Deadline::start();
     while admin.get(THINGS).await.code != 200 {
-        tokio::task::yield_now().await;
+        deadline.yield_now().await;
     }
     admin
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use crate::custom::{DEFINITIONS, WIDGETS, defined, definition, gone, widget};
 use crate::raw::{Admin, admin};
@@ -32,8 +33,9 @@ async fn nobody_is_asked_about_what_goes_with_its_definition() {
     let admin = defined().await;
     admin.post(WIDGETS, widget("a", json!({"color": "red"}))).await.ok();
     demand(&admin, "DELETE", ["example.com", "widgets"], "false").await;
+    let deadline = Deadline::start();
     while admin.delete(&format!("{WIDGETS}/a?dryRun=All")).await.code != 422 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
     admin.delete(&format!("{DEFINITIONS}/widgets.example.com")).await.ok();
     gone(&admin, "widgets.example.com").await;
@@ -47,8 +49,9 @@ async fn one_that_cannot_be_settled_keeps_none_of_the_others() {
     demand(&admin, "UPDATE", ["apiextensions.k8s.io", "customresourcedefinitions/*"], only).await;
     let probe = format!("{DEFINITIONS}/probes.example.com?dryRun=All");
     let change = json!({"metadata": {"labels": {"a": "b"}}});
+    let deadline = Deadline::start();
     while admin.patch(&probe, "merge-patch", change.clone()).await.code != 422 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
     admin.post(DEFINITIONS, named("wheels", "Wheel")).await.ok();
     admin.post(DEFINITIONS, definition()).await.ok();

@@ -15,6 +15,7 @@ use kube_api::{ApiServer, Clock, User};
 use kube_store::MemoryStore;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
+use test_support::Deadline;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
@@ -72,8 +73,9 @@ async fn security_06_only_front_proxies_say_for_whom_they_ask() {
     assert_ne!(who(address, pki.ca_pem(), None).await, Ok("ann".to_owned()));
     let admin = Admin { service: server.as_user(User::admin()), server };
     let path = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
+    let deadline = Deadline::start();
     while admin.get(path).await.code != 200 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
     let data = admin.get(path).await.ok()["data"].clone();
     assert_eq!(

@@ -11,6 +11,7 @@ use kube_api::serve::{ServeConfig, serve, tls_config};
 use kube_api::{ApiServer, Clock, Config};
 use kube_store::MemoryStore;
 use serde_json::Value;
+use test_support::{Deadline, require_programs};
 use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
@@ -23,10 +24,7 @@ pub(crate) struct Kubectl {
 impl Kubectl {
     /// A kubectl with a server of its own; `None`: there is none on this machine.
     pub(crate) async fn find() -> Option<Self> {
-        if Command::new("kubectl").arg("version").arg("--client").output().await.is_err() {
-            // Not eprintln!, which the test harness keeps to itself.
-            let _ =
-                std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: there is no kubectl on PATH\n");
+        if !require_programs(&["kubectl"]) {
             return None;
         }
         Some(Self::start().await)
@@ -168,8 +166,11 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: alice}]
 
 async fn grants(kubectl: &Kubectl) {
     kubectl.ok("create rolebinding alice --clusterrole=view --user=alice").await;
+    let deadline = Deadline::start();
     // Rights follow their objects a moment later.
-    while !kubectl.run("auth can-i list pods --as alice").await.status.success() {}
+    while !kubectl.run("auth can-i list pods --as alice").await.status.success() {
+        deadline.check();
+    }
     assert!(kubectl.refused("get secrets --as alice").await.contains("cannot list resource \"secrets\""));
     let list = kubectl.ok("auth can-i --list --as alice").await;
     assert!(list.contains("endpointslices.discovery.k8s.io") && list.contains("[get list watch]"), "{list}");
@@ -179,7 +180,10 @@ async fn grants(kubectl: &Kubectl) {
         assert!(said.contains("role.rbac.authorization.k8s.io/reader reconciled"), "{said}");
     }
     assert_eq!(kubectl.ok("get role reader -o jsonpath={.rules[*].verbs[*]}").await, "get list");
-    while !kubectl.run("get secrets --as alice").await.status.success() {}
+    let deadline = Deadline::start();
+    while !kubectl.run("get secrets --as alice").await.status.success() {
+        deadline.check();
+    }
 }
 
 /// These commands send protobuf.

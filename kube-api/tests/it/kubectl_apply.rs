@@ -1,6 +1,7 @@
 //! The stock kubectl applies on the server's side.
 
 use serde_json::{Value, json};
+use test_support::require_programs;
 
 use crate::kubectl::Kubectl;
 
@@ -116,8 +117,7 @@ spec:
 #[tokio::test(flavor = "multi_thread")]
 async fn helm_installs_upgrades_and_goes_back() {
     let Some(kubectl) = Kubectl::find().await else { return };
-    if kubectl.program("helm", "version").output().await.is_err() {
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: there is no helm on PATH\n");
+    if !require_programs(&["helm"]) {
         return;
     }
     std::fs::create_dir_all(kubectl.path().join("web/templates")).unwrap();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kube_api::admission::AuditAnnotations;
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use crate::kubectl::Kubectl;
 use crate::raw::{Admin, admin};
@@ -25,8 +26,9 @@ fn constraints(group: &str, resource: &str) -> Value {
 }
 
 async fn until(admin: &Admin, path: &str, object: Value, code: u16) {
+    let deadline = Deadline::start();
     while admin.post(&format!("{path}?dryRun=All"), object.clone()).await.code != code {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
 }
 
@@ -65,12 +67,13 @@ async fn deployments_keep_to_policies() {
     admin.delete(&format!("{bindings}/size")).await.ok();
     admin.post(&bindings, bind("mild", &["Warn", "Audit"], "size")).await.ok();
     until(&admin, APPS, deployment("marker", 1), 201).await;
+    let deadline = Deadline::start();
     let warned = loop {
         let made = admin.post(&format!("{APPS}?dryRun=All"), deployment("b", 1)).await;
         if let Some(warning) = made.headers.get("warning") {
             break warning.to_str().unwrap().to_owned();
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     };
     assert_eq!(
         warned,
@@ -121,12 +124,13 @@ async fn policies_change_objects() {
     admin.post(&format!("{GROUP}/v1beta1/mutatingadmissionpolicies"), policy).await.ok();
     let binding = json!({"metadata": {"name": "side"}, "spec": {"policyName": "side"}});
     admin.post(&format!("{GROUP}/v1beta1/mutatingadmissionpolicybindings"), binding).await.ok();
+    let deadline = Deadline::start();
     let made = loop {
         let made = admin.post(&format!("{APPS}?dryRun=All"), deployment("a", 1)).await.ok();
         if made["spec"]["replicas"] == 2 {
             break made;
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     };
     assert_eq!(made["metadata"]["labels"]["team"], "core");
     let containers = made.pointer("/spec/template/spec/containers").unwrap().as_array().unwrap();
@@ -196,7 +200,10 @@ async fn kubectl_shows_what_policies_say() {
     std::fs::write(kubectl.path().join("policy.json"), both.to_string()).unwrap();
     kubectl.ok("create -f policy.json").await;
     let create = "create configmap mine --from-literal=a=b";
-    while kubectl.run(&format!("{create} --dry-run=server")).await.status.success() {}
+    let deadline = Deadline::start();
+    while kubectl.run(&format!("{create} --dry-run=server")).await.status.success() {
+        deadline.check();
+    }
     let refused = kubectl.refused(create).await;
     let words =
         "ValidatingAdmissionPolicy 'names' with binding 'names' denied request: names begin with team-";

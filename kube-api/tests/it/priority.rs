@@ -9,6 +9,7 @@ use kube_api::serve::ClientCertificate;
 use kube_api::{ApiServer, Body, Config, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
+use test_support::Deadline;
 use tower::ServiceExt;
 
 use crate::raw::{Admin, collect};
@@ -41,6 +42,7 @@ fn schema(level: &str) -> Value {
 
 /// Asks until the condition of a schema is this.
 async fn dangles(admin: &Admin, name: &str, status: &str) -> Value {
+    let deadline = Deadline::start();
     loop {
         // There is none for a moment when one is made anew.
         let schema = admin.get(&format!("{GROUP}/flowschemas/{name}")).await.json();
@@ -48,7 +50,7 @@ async fn dangles(admin: &Admin, name: &str, status: &str) -> Value {
         if condition["type"] == "Dangling" && condition["status"] == status {
             return schema;
         }
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        deadline.sleep(std::time::Duration::from_millis(5)).await;
     }
 }
 

@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use crate::raw::{Admin, Answer, admin};
 
@@ -13,9 +14,10 @@ async fn with_quota(spec: Value) -> Admin {
     let admin = admin().await;
     admin.client().await;
     admin.post(QUOTAS, json!({"metadata": {"name": "q"}, "spec": spec})).await.ok();
+    let deadline = Deadline::start();
     // Whether there are quotas the server learns from its watch cache.
     while admin.get(&format!("{QUOTAS}?resourceVersion=0")).await.ok()["items"] == json!([]) {
-        tokio::task::yield_now().await;
+        deadline.yield_now().await;
     }
     admin
 }
@@ -63,8 +65,9 @@ async fn a_quota_knows_what_was_there_before_it() {
         )
         .await
         .ok();
+    let deadline = Deadline::start();
     while admin.get(&format!("{QUOTAS}?resourceVersion=0")).await.ok()["items"] == json!([]) {
-        tokio::task::yield_now().await;
+        deadline.yield_now().await;
     }
     let dry = admin.post(&format!("{SECRETS}?dryRun=All"), json!({"metadata": {"name": "c"}})).await;
     assert_eq!((dry.code, used(&admin).await), (201, Value::Null), "nothing is written");

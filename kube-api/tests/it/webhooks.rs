@@ -7,6 +7,7 @@ use kube_api::Config;
 use kube_api::admission::AuditAnnotations;
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use crate::hooks::{Hooks, patched};
 use crate::raw::{Admin, admin};
@@ -35,8 +36,9 @@ pub(crate) async fn register(admin: &Admin, kind: &str, webhooks: Vec<Value>) {
     let configuration = json!({"metadata": {"name": name}, "webhooks": all});
     admin.post(&plural, configuration).await.ok();
     let probe = json!({"metadata": {"name": "marker", "labels": marker}});
+    let deadline = Deadline::start();
     while admin.post(&format!("{MAPS}?dryRun=All"), probe.clone()).await.code != 403 {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        deadline.sleep(std::time::Duration::from_millis(5)).await;
     }
 }
 

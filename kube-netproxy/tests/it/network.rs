@@ -7,6 +7,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use rustix::thread::{UnshareFlags, gettid};
+use test_support::{require_programs, require_root};
 
 type Work = Box<dyn FnOnce() + Send>;
 
@@ -60,9 +61,7 @@ pub(crate) struct Network {
 impl Network {
     /// None, with a word about it, where namespaces cannot be made.
     pub(crate) fn new(pods: usize) -> Option<Self> {
-        if !rustix::process::geteuid().is_root() || Command::new("ip").arg("-V").output().is_err() {
-            // Not eprintln!, which the test harness keeps to itself.
-            let _ = writeln!(std::io::stderr(), "SKIPPED: needs root and the ip program");
+        if !require_root() || !require_programs(&["ip"]) {
             return None;
         }
         let network = Self {

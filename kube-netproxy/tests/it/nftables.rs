@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::network::{NetNs, Network, ask, ask_udp, udp, until};
 use crate::objects::{config, named_slice, rules, service, slice, slice_of};
+use crate::tables::can_list;
 
 const VIP: &str = "10.96.0.10:80";
 const PODS: [&str; 3] = ["10.0.1.2", "10.0.2.2", "10.0.3.2"];
@@ -153,7 +154,7 @@ async fn root_source_ranges_close_the_load_balancer_to_others() {
         assert_eq!(clients.map(|client| ask(client, "192.168.77.7:80").is_ok()), allowed, "{ranges:?}");
         assert!(ask(&network.pods[0], VIP).is_ok(), "the cluster IP is for everybody");
     }
-    if std::process::Command::new("nft").arg("--version").output().is_ok() {
+    if can_list() {
         let listed = network.node.sh("nft list ruleset");
         assert!(listed.contains("192.168.77.7 . tcp . 80 . 10.0.1.0/24"), "{listed}");
     }
@@ -224,7 +225,7 @@ async fn root_a_service_address_that_the_node_has_itself_can_be_reached() {
 #[tokio::test]
 async fn root_the_nft_program_lists_the_rules() {
     let Some(network) = Network::new(1) else { return };
-    if std::process::Command::new("nft").arg("--version").output().is_err() {
+    if !can_list() {
         return;
     }
     let service = service(
@@ -412,18 +413,15 @@ async fn root_tables_survive_the_value_but_not_cleanup_nor_others() {
     second.cleanup().await.expect("cleaned");
     second.cleanup().await.expect("cleaning twice is no error");
     assert!(ask(&network.client, VIP).is_err());
-    if std::process::Command::new("nft").arg("--version").output().is_ok() {
+    if can_list() {
         assert_eq!(network.node.sh("nft list ruleset"), "");
-    } else {
-        let skipped = b"SKIPPED: no nft program to look at what is left\n";
-        std::io::Write::write_all(&mut std::io::stderr(), skipped).unwrap();
     }
 }
 
 #[tokio::test]
 async fn root_flushed_and_edited_tables_are_noticed_and_restored() {
     let Some(network) = Network::new(1) else { return };
-    if std::process::Command::new("nft").arg("--version").output().is_err() {
+    if !can_list() {
         return;
     }
     network.serve(8080);

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::network::{NetNs, Network, ask, serve};
 use crate::objects::service;
+use crate::tables::can_list;
 
 const PORTS: [u16; 3] = [7001, 7002, 7003];
 const CASES: u32 = 1500;
@@ -185,7 +186,7 @@ async fn packets_follow_the_solver(six: bool) {
         denials += u32::from(!rules.is_empty());
         dataplane.apply_policies(&rules).await.expect("applied");
         compare(&parties, &world, case, &shown);
-        if case == 100 && std::process::Command::new("nft").arg("--version").output().is_ok() {
+        if case == 100 && can_list() {
             let listed = network.node.sh("nft list ruleset");
             assert!(
                 rules.is_empty() || listed.contains("vmap @senders") || listed.contains("vmap @receivers"),
@@ -235,7 +236,7 @@ async fn root_the_node_and_connections_that_exist_are_never_held_back() {
     crate::network::ask_udp(&socket).expect("an answer over the connection that exists");
     assert!(ask(&network.node, "10.0.1.2:8080").is_ok(), "a probe");
     assert!(ask(&network.pods[0], "192.168.9.1:8081").is_ok(), "the pod's node");
-    if std::process::Command::new("nft").arg("--version").output().is_ok() {
+    if can_list() {
         network.node.sh("nft flush ruleset");
         assert!(ask(&network.pods[0], "10.0.2.2:8080").is_ok(), "nothing holds it back");
         tokio::time::timeout(Duration::from_secs(5), dataplane.disturbed()).await.expect("noticed");

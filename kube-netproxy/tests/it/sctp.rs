@@ -1,6 +1,5 @@
 //! SCTP through the rules, by packets made by hand: many kernels have no sockets for it, and follow its connections all the same.
 
-use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -66,8 +65,7 @@ impl Peer {
 async fn root_sctp_is_translated_both_ways() {
     let Some(network) = Network::new(1) else { return };
     if !network.node.sh("ls /proc/sys/net/netfilter 2>/dev/null || true").contains("sctp") {
-        let _ = writeln!(std::io::stderr(), "SKIPPED: the kernel does not follow SCTP");
-        return;
+        return test_support::skip("needs SCTP connection tracking");
     }
     let dataplane = network.node.run(|| Nftables::new(config()).expect("netlink"));
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80, "protocol": "SCTP"}]}));

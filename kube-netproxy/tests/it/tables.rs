@@ -9,12 +9,7 @@ const LOCAL_SLOTS: u32 = 1 << 16;
 
 /// Whether there is a program to list them with.
 pub(crate) fn can_list() -> bool {
-    let found = std::process::Command::new("nft").arg("--version").output().is_ok();
-    if !found {
-        let skipped = b"SKIPPED: no nft program to look at the tables\n";
-        std::io::Write::write_all(&mut std::io::stderr(), skipped).expect("a place for words");
-    }
-    found
+    test_support::require_programs(&["nft"])
 }
 
 /// A table: the elements of each map and set, and the text of each chain.

@@ -5,6 +5,7 @@ use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{from_value, json};
+use test_support::Deadline;
 use tokio::{net::UnixListener, sync::watch};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status};
@@ -256,8 +257,9 @@ async fn devices_of_two_plugins_may_have_one_name() {
     let other = Register { resource: "example.com/net".into(), ..registration("gpu.sock") };
     devices.register(other).await.unwrap();
     until(&devices, [1, 1]).await;
+    let deadline = Deadline::start();
     while devices.amounts()["example.com/net"] != [1, 1] {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
     devices.admit(&pod("one", 1)).await.unwrap();
     devices.admit(&pod("one", 1)).await.expect("asked again by another agent, it gets its own");

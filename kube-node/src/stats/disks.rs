@@ -144,6 +144,8 @@ pub(super) async fn own(config: &Arc<Config>) -> Result<[Left; 2]> {
 
 #[cfg(test)]
 mod tests {
+    use test_support::Deadline;
+
     use super::*;
 
     #[tokio::test]
@@ -156,8 +158,9 @@ mod tests {
         assert!(disks.look(&config, pods(), now).await.is_empty());
         let found = Arc::new(OnDisk { at: now, volumes: vec![Counted::default()], ..OnDisk::default() });
         done.send(vec![("a".into(), Arc::clone(&found))]).unwrap();
+        let deadline = Deadline::start();
         while !disks.counting.as_ref().unwrap().is_finished() {
-            tokio::task::yield_now().await;
+            deadline.yield_now().await;
         }
         assert_eq!(disks.look(&config, pods(), now).await["a"], found);
         assert!(disks.counting.is_none());

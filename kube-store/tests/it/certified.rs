@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use kube_store::{EtcdServer, MemoryStore, ServerConfig};
+use test_support::require_programs;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::front::{Identity, certified, config, identity};
-use crate::peer::{scratch, skip};
+use crate::peer::scratch;
 
 /// A client that shows a certificate, and its server that wants that.
 struct Client {
@@ -35,25 +36,25 @@ impl Client {
         Self { dir, endpoint }
     }
 
-    /// Whether etcdctl succeeded, and what it said; `None` when there is none.
-    async fn run(&self, args: &[&str]) -> Option<(bool, String)> {
+    /// Whether etcdctl succeeded, and what it said.
+    async fn run(&self, args: &[&str]) -> (bool, String) {
         let mut command = Command::new("etcdctl");
         command.env("ETCDCTL_API", "3").args(["--endpoints", &self.endpoint]).current_dir(self.dir.path());
         command.args(["--cacert", "ca", "--cert", "crt", "--key", "key"]).args(args);
-        let output = command.output().await.ok()?;
+        let output = command.output().await.unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        Some((output.status.success(), text))
+        (output.status.success(), text)
     }
 
     async fn check(&self, args: &[&str], wanted: Result<&str, &str>) {
-        let (success, text) = self.run(args).await.unwrap();
+        let (success, text) = self.run(args).await;
         let told = wanted.unwrap_or_else(|text| text);
         assert!(success == wanted.is_ok() && text.contains(told), "{args:?}: {text}");
     }
 }
 
-/// Makes the users root and alice, who may do anything with the keys from a to b; `None` when there is no etcdctl.
-async fn make_users(root: &Client) -> Option<()> {
+/// Makes the users root and alice, who may do anything with the keys from a to b.
+async fn make_users(root: &Client) {
     for args in [
         &["user", "add", "root:pw"][..],
         &["role", "add", "root"],
@@ -64,20 +65,20 @@ async fn make_users(root: &Client) -> Option<()> {
         &["user", "grant-role", "alice", "keys"],
         &["auth", "enable"],
     ] {
-        let (success, text) = root.run(args).await?;
+        let (success, text) = root.run(args).await;
         assert!(success, "{args:?}: {text}");
     }
-    Some(())
 }
 
 /// As etcd with `--client-cert-auth`: who has no token is whom the certificate names.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_name_in_a_certificate_is_a_user() {
+    if !require_programs(&["etcdctl"]) {
+        return;
+    }
     let store = Arc::new(MemoryStore::new());
     let (root, alice) = (Client::of(&store, "root", true).await, Client::of(&store, "alice", true).await);
-    if make_users(&root).await.is_none() {
-        return skip("etcdctl is not installed (apt-get install etcd-client)");
-    }
+    make_users(&root).await;
     alice.check(&["put", "a", "1"], Ok("OK")).await;
     alice.check(&["get", "a"], Ok("1")).await;
     alice.check(&["put", "c", "1"], Err("permission denied")).await;

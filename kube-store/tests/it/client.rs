@@ -11,13 +11,14 @@ use futures::{StreamExt, TryStreamExt};
 use kube_store::{
     Error, EtcdConfig, EtcdServer, EtcdStore, Member, MemoryStore, Store, StoreExt, WatchRequest,
 };
+use test_support::require_programs;
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::front::{Identity, config, identity};
-use crate::peer::{free_urls, scratch, skip};
+use crate::peer::{free_urls, scratch};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -122,6 +123,9 @@ struct Group {
 }
 
 async fn group() -> Option<Group> {
+    if !require_programs(&["etcd"]) {
+        return None;
+    }
     let addresses: Vec<[String; 2]> = (0..3).map(|_| free_urls()).collect();
     let cluster: Vec<String> =
         addresses.iter().zip(0..).map(|([_, peer], at)| format!("m{at}={peer}")).collect();
@@ -129,17 +133,21 @@ async fn group() -> Option<Group> {
     for (at, [client, peer]) in addresses.iter().enumerate() {
         let dir = scratch();
         let process = Command::new("etcd")
-            .args(["--name", &format!("m{at}"), "--data-dir", dir.path().to_str()?, "--log-level", "panic"])
+            .args([
+                "--name",
+                &format!("m{at}"),
+                "--data-dir",
+                dir.path().to_str().unwrap(),
+                "--log-level",
+                "panic",
+            ])
             .args(["--listen-client-urls", client, "--advertise-client-urls", client])
             .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
             .args(["--initial-cluster", &cluster.join(",")])
             .stderr(std::process::Stdio::null())
             .kill_on_drop(true)
-            .spawn();
-        let Ok(process) = process else {
-            skip("etcd is not installed (apt-get install etcd-server)");
-            return None;
-        };
+            .spawn()
+            .unwrap();
         processes.push(process);
         dirs.push(dir);
     }

@@ -119,7 +119,8 @@ fn no_changed_bytes_make_anything_panic() {
 /// For fuzzers to begin with: `KUBE_STORE_SEEDS=DIR` writes what is valid into a folder for each target.
 #[test]
 fn what_is_valid_can_be_written_for_fuzzers() {
-    let Some(dir) = std::env::var_os("KUBE_STORE_SEEDS") else { return };
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = std::env::var_os("KUBE_STORE_SEEDS").unwrap_or_else(|| scratch.path().into());
     for Decoder { name, valid, .. } in Decoder::ALL {
         let dir = std::path::Path::new(&dir).join(name);
         std::fs::create_dir_all(&dir).unwrap();

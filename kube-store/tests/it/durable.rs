@@ -11,6 +11,7 @@ use kube_store::{
     Config, EmbeddedStore, Error, LeaseRequest, LeaseResponse, PutRequest, RangeRequest, Store, StoreExt,
     WatchRequest,
 };
+use test_support::Deadline;
 use tokio::sync::mpsc as async_mpsc;
 
 async fn open(engine: impl Engine) -> EmbeddedStore {
@@ -172,8 +173,9 @@ async fn checkpoints_of_leases_are_durable() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(1800)).await;
     tokio::time::resume();
+    let deadline = Deadline::start();
     while engine.commits() == before {
-        tokio::task::yield_now().await;
+        deadline.yield_now().await;
     }
     store.lease(LeaseRequest::KeepAlive { id: 2 }).await.unwrap();
     drop(store);

@@ -179,7 +179,7 @@ async fn a_lie_behind_a_server_is_seen() {
 async fn the_bugs_of_an_old_etcd_are_seen() {
     let Some(version) = crate::peer::version() else { return };
     if !version.starts_with("3.4.") && !version.starts_with("3.5.") {
-        return crate::peer::skip(&format!("etcd {version} is not one of those"));
+        return test_support::skip("needs etcd 3.4 or 3.5");
     }
     for seed in 300..330 {
         let Some(etcd) = crate::peer::Etcd::start().await else { return };

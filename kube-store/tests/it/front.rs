@@ -11,13 +11,14 @@ use rcgen::{
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
+use test_support::require_programs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::peer::{scratch, skip};
+use crate::peer::scratch;
 
 /// The status line and the body that a path answers.
 pub(crate) async fn get(address: &str, path: &str) -> (String, String) {
@@ -175,6 +176,9 @@ pub(crate) fn config(server: &Identity, clients: &Identity) -> Arc<ServerConfig>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_need_the_certificate_of_the_moment() {
+    if !require_programs(&["etcdctl"]) {
+        return;
+    }
     let (first, second, client, stranger) = (identity(), identity(), identity(), identity());
     let dir = scratch();
     let file = |name: &str, text: &str| {
@@ -201,10 +205,7 @@ async fn clients_need_the_certificate_of_the_moment() {
         }
         command.args(["put", "a", "1"]).output().await.map(|output| output.status.success())
     };
-    let Ok(first_put) = put(&old, Some(&known)).await else {
-        return skip("etcdctl is not installed (apt-get install etcd-client)");
-    };
-    assert!(first_put);
+    assert!(put(&old, Some(&known)).await.unwrap());
     assert!(!put(&old, None).await.unwrap(), "without a certificate");
     assert!(!put(&old, Some(&unknown)).await.unwrap(), "with one of another authority");
     assert!(!put(&new, Some(&known)).await.unwrap(), "to a server of another authority");

@@ -7,6 +7,7 @@ use kube_store::engine::{LogEngine, Measured};
 use kube_store::{
     Config, EmbeddedStore, EtcdServer, EtcdStore, Member, ServerConfig, Store, StoreExt, WatchRequest,
 };
+use test_support::Deadline;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -191,7 +192,8 @@ async fn numbers_follow_what_clients_do() {
     assert!(value(&after, whole) < 1e6, "space that is only set aside does not count");
     drop(watches);
     drop(clients);
+    let deadline = Deadline::start();
     while value(&page().await, "etcd_debugging_mvcc_watcher_total") > 0.0 {
-        tokio::task::yield_now().await;
+        deadline.yield_now().await;
     }
 }

@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use kube_store::{EtcdStore, Store};
+use test_support::{Deadline, require_programs};
 use tokio::process::{Child, Command};
 
 /// A running etcd of one member.
@@ -36,19 +37,14 @@ pub(crate) fn free_urls() -> [String; 2] {
     })
 }
 
-/// Says on stderr itself that a test is skipped, which the test harness does not swallow.
-pub(crate) fn skip(why: &str) {
-    std::io::Write::write_all(&mut std::io::stderr(), format!("SKIPPED: {why}\n").as_bytes()).unwrap();
-}
-
 /// The release that is installed; `None` when none is.
 pub(crate) fn version() -> Option<String> {
-    let Ok(told) = std::process::Command::new("etcd").arg("--version").output() else {
-        skip("etcd is not installed (apt-get install etcd-server)");
+    if !require_programs(&["etcd"]) {
         return None;
-    };
+    }
+    let told = std::process::Command::new("etcd").arg("--version").output().unwrap();
     let told = String::from_utf8(told.stdout).unwrap();
-    told.lines().find_map(|line| line.strip_prefix("etcd Version: ")).map(str::to_owned)
+    Some(told.lines().find_map(|line| line.strip_prefix("etcd Version: ")).expect(&told).to_owned())
 }
 
 impl Etcd {
@@ -62,6 +58,9 @@ impl Etcd {
 
     /// Starts one on the data in `dir`, made for a member named `default` at the second address.
     pub(crate) async fn start_in(dir: &Path, [client, peer]: &[String; 2]) -> Option<Self> {
+        if !require_programs(&["etcd"]) {
+            return None;
+        }
         let process = Command::new("etcd")
             .args(["--data-dir", dir.to_str().unwrap(), "--log-level", "error"])
             .args(["--listen-client-urls", client, "--advertise-client-urls", client])
@@ -71,15 +70,13 @@ impl Etcd {
             .args(["--initial-cluster", &format!("default={peer}")])
             .stderr(Stdio::null())
             .kill_on_drop(true)
-            .spawn();
-        let Ok(process) = process else {
-            skip("etcd is not installed (apt-get install etcd-server)");
-            return None;
-        };
+            .spawn()
+            .unwrap();
+        let deadline = Deadline::start();
         let store = loop {
             match EtcdStore::connect(client.clone()).await {
                 Ok(store) if store.status().await.is_ok() => break store,
-                _ => tokio::time::sleep(Duration::from_millis(20)).await,
+                _ => deadline.sleep(Duration::from_millis(20)).await,
             }
         };
         Some(Self { endpoint: client.clone(), store, _process: process, _dir: None })

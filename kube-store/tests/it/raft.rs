@@ -11,6 +11,7 @@ use kube_store::{
     Error, EtcdServer, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result, Revision,
     ServerConfig, Store, StoreExt, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream, testing,
 };
+use test_support::Deadline;
 
 /// Members that share a network, and what they left on their disks.
 struct Group {
@@ -212,9 +213,10 @@ async fn a_failed_disk_stops_one_member_only() {
 
 /// Asks for a change until the members are as wanted: a group refuses one while it is busy with another.
 async fn change(member: &RaftStore, changes: Vec<MemberChange>, wanted: impl Fn(&[MemberInfo]) -> bool) {
+    let deadline = Deadline::start();
     while !wanted(&member.raft_status().members) {
         let _ = member.change_members(changes.clone()).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        deadline.sleep(Duration::from_millis(100)).await;
     }
 }
 
@@ -421,12 +423,13 @@ async fn history_is_forgotten_by_all_alike() {
     for n in 0..40 {
         store.put("a", n.to_string()).await.unwrap();
     }
+    let deadline = Deadline::start();
     loop {
         let status = store.status().await.unwrap();
         if status.compacted >= 20 {
             break;
         }
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        deadline.sleep(Duration::from_millis(100)).await;
     }
     assert!(matches!(store.range(RangeRequest::key("a").at_revision(5)).await, Err(Error::Compacted { .. })));
 }

@@ -10,6 +10,7 @@ use kube_store::testing::simulation::{Liar, Lie};
 use kube_store::{
     Error, EtcdServer, EtcdStore, JsonWebTokens, Member, MemoryStore, ServerConfig, Store, StoreExt,
 };
+use test_support::Deadline;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -76,7 +77,9 @@ async fn users_come_with_a_snapshot() {
     }
     network.cut_off(&[]);
     let revision = members[0].revision().await.unwrap();
+    let deadline = Deadline::start();
     loop {
+        deadline.check();
         // Elections may go on, since one that was cut off has asked for votes.
         match away.get("k49").await {
             Ok(Some(_)) => break,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use kube_store::{DeleteRequest, PutRequest, Revision, Store, StoreExt, TxnRequest};
+use test_support::Deadline;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
@@ -107,9 +108,10 @@ async fn a_watcher_that_falls_behind_gets_everything_and_holds_up_nobody() {
     slow.read(EVENTS).await;
     slow.has_all(all.clone());
 
+    let deadline = Deadline::start();
     // It shares a feed again, and goes on without a gap.
     while metric(&address, "etcd_debugging_mvcc_slow_watcher_total").await > 0 {
-        tokio::task::yield_now().await;
+        deadline.yield_now().await;
     }
     for _ in 0..10 {
         store.inner.put("k", "last").await.unwrap();
@@ -260,8 +262,9 @@ async fn who_has_read_the_past_is_not_slow() {
         streams.push(responses);
     }
     assert_eq!(streams[0].message().await.unwrap().unwrap().events.len(), 10);
+    let deadline = Deadline::start();
     while metric(&address, "etcd_debugging_mvcc_slow_watcher_total").await > 0 {
-        tokio::task::yield_now().await;
+        deadline.yield_now().await;
     }
     assert_eq!(metric(&address, "etcd_debugging_mvcc_watcher_total").await, 2);
     let of_watches = "{grpc_method=\"Watch\",grpc_service=\"etcdserverpb.Watch\",grpc_type=\"bidi_stream\"}";

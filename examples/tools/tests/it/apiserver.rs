@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use tempfile::TempDir;
+use test_support::{Deadline, require, require_programs};
 
 use crate::identity::Authority;
-use crate::process::{Process, free_address, skip};
+use crate::process::{Process, free_address};
 
 /// Who may everything.
 const TOKEN: &str = "the-token-of-the-test";
@@ -19,16 +20,11 @@ const TOKEN: &str = "the-token-of-the-test";
 /// Objects that are made before the store is killed.
 const OBJECTS: usize = 40;
 
-/// The apiserver, or why there is no test.
-fn apiserver() -> Result<PathBuf, &'static str> {
-    if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
-        return Err("kubectl is not installed");
-    }
+/// The stock kube-apiserver, or `None` if the test is skipped.
+fn apiserver() -> Option<PathBuf> {
     let named = std::env::var_os("KUBE_APISERVER").map_or_else(|| "kube-apiserver".into(), PathBuf::from);
-    match Command::new(&named).arg("--version").output() {
-        Ok(output) if output.status.success() => Ok(named),
-        _ => Err("there is no kube-apiserver: name one by KUBE_APISERVER"),
-    }
+    let runs = Command::new(&named).arg("--version").output().is_ok_and(|output| output.status.success());
+    (require_programs(&["kubectl"]) && require(runs, "needs a stock kube-apiserver")).then_some(named)
 }
 
 /// Both processes, and what they need.
@@ -125,6 +121,7 @@ impl Stack {
 
     /// Waits until the apiserver says that it and its store are well.
     async fn ready(&mut self) {
+        let deadline = Deadline::start();
         while self.run(&["get", "--raw", "/readyz"], "").as_deref() != Ok("ok") {
             let process = &mut self.apiserver.as_mut().unwrap().0;
             if let Some(status) = process.try_wait().unwrap() {
@@ -132,7 +129,7 @@ impl Stack {
                 let last: Vec<_> = log.lines().rev().take(20).collect();
                 panic!("the apiserver ended with {status}: {last:#?}");
             }
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            deadline.sleep(Duration::from_millis(200)).await;
         }
     }
 
@@ -246,10 +243,7 @@ fn check_all_is_there(stack: &Stack, before: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stock_apiserver_runs_on_the_store_and_outlives_its_death() {
-    let binary = match apiserver() {
-        Ok(binary) => binary,
-        Err(why) => return skip("apiserver", why),
-    };
+    let Some(binary) = apiserver() else { return };
     let mut stack = Stack::start(&binary).await;
     use_it(&stack);
     let before = version(&stack, "c1");

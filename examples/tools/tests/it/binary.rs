@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use test_support::require_programs;
+
 use crate::identity::Authority;
-use crate::process::{Process, free_address, skip, wait_for};
+use crate::process::{Process, free_address, wait_for};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_kube-store");
 
@@ -87,8 +89,8 @@ fn puts(dir: &Path, clients: &str, name: Option<&str>) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubeadms_flags_serve_those_with_a_certificate_and_the_probes() {
-    if Command::new("etcdctl").arg("version").output().is_err() {
-        return skip("binary", "etcdctl is not installed");
+    if !require_programs(&["etcdctl"]) {
+        return;
     }
     let dir = tempfile::tempdir().unwrap();
     let mut authority = Authority::new(dir.path());
@@ -127,8 +129,8 @@ async fn kubeadms_flags_serve_those_with_a_certificate_and_the_probes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whom_a_list_in_der_names_is_not_served() {
-    if Command::new("etcdctl").arg("version").output().is_err() {
-        return skip("binary", "etcdctl is not installed");
+    if !require_programs(&["etcdctl"]) {
+        return;
     }
     let dir = tempfile::tempdir().unwrap();
     let mut authority = Authority::new(dir.path());
@@ -155,8 +157,8 @@ fn etcdctl_puts(flags: &[&str]) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_made_and_files_are_listened_at() {
-    if Command::new("etcdctl").arg("version").output().is_err() {
-        return skip("binary", "etcdctl is not installed");
+    if !require_programs(&["etcdctl"]) {
+        return;
     }
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();

@@ -5,7 +5,9 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use crate::process::{Process, free_address, skip};
+use test_support::require_programs;
+
+use crate::process::{Process, free_address};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_kube-store");
 
@@ -71,15 +73,6 @@ impl Server {
     }
 }
 
-fn is_missing(test: &str) -> bool {
-    let missing =
-        ["etcd", "etcdctl"].iter().find(|program| Command::new(program).arg("--version").output().is_err());
-    if let Some(program) = missing {
-        skip(test, &format!("{program} is not installed"));
-    }
-    missing.is_some()
-}
-
 /// Uses a server, kills it, and finds everything again.
 fn survives(dir: &Path, engine: &str) -> Server {
     let server = Server::start(BINARY, dir, &[engine]);
@@ -115,8 +108,8 @@ fn stock(dir: &Path, file: &str) -> Server {
     Server::start("etcd", dir, &[&place[..], &["--listen-peer-urls", &url]].concat())
 }
 
-fn check(test: &str, engine: &str) {
-    if is_missing(test) {
+fn check(engine: &str) {
+    if !require_programs(&["etcd", "etcdctl"]) {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -149,13 +142,13 @@ fn keys(server: &Server) -> Vec<String> {
 
 #[test]
 fn the_embedded_engine_keeps_what_was_answered() {
-    check("engines", "embedded");
+    check("embedded");
 }
 
 #[cfg(feature = "rocksdb")]
 #[test]
 fn rocksdb_keeps_what_was_answered() {
-    check("engines", "rocksdb");
+    check("rocksdb");
 }
 
 /// etcd's own files cannot be read in place; a server that began with nothing beside them would seem to have lost everything.

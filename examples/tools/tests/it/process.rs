@@ -1,6 +1,5 @@
 //! Processes of tests.
 
-use std::io::Write;
 use std::net::TcpListener;
 use std::process::Child;
 use std::time::Duration;
@@ -28,11 +27,6 @@ impl Drop for Process {
 /// An address of this machine that was free a moment ago.
 pub(crate) fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
-}
-
-/// Says on stderr itself that a test is skipped, which the harness would swallow.
-pub(crate) fn skip(test: &str, why: &str) {
-    std::io::stderr().write_all(format!("SKIPPED {test}: {why}\n").as_bytes()).unwrap();
 }
 
 /// How long a process may take to serve what is waited for.

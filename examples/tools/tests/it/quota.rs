@@ -3,7 +3,9 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::process::{Process, free_address, skip, wait_for};
+use test_support::require_programs;
+
+use crate::process::{Process, free_address, wait_for};
 
 const QUOTA: usize = 4 << 20;
 
@@ -60,8 +62,8 @@ impl Served {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_used_up_quota_is_freed_as_etcds_manual_says() {
-    if Command::new("etcdctl").arg("version").output().is_err() {
-        return skip("quota", "etcdctl is not installed");
+    if !require_programs(&["etcdctl"]) {
+        return;
     }
     let dir = tempfile::tempdir().unwrap();
     let served = Served::start(dir.path());

@@ -10,6 +10,7 @@ use kube_api::auth::{Anonymous, Authentication, StaticTokens};
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use super::{reviewed, send, user, whoami};
 use crate::raw::{Admin, Answer};
@@ -26,12 +27,13 @@ async fn start(authentication: Authentication) -> Admin {
 
 /// Asks who the bearer is until the answer has this code: Secrets count a moment after they were written.
 async fn until(admin: &Admin, code: u16) -> Answer {
+    let deadline = Deadline::start();
     loop {
         let answer = whoami(&admin.server, TOKEN).await;
         if answer.code == code {
             return answer;
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
 }
 
@@ -69,12 +71,13 @@ async fn security_32_a_new_node_asks_for_a_certificate_and_does_not_approve_it()
 
     let call =
         async |method: &str, target: &str, body| send(&admin.server, TOKEN, method, target, body).await;
+    let deadline = Deadline::start();
     let mut made = loop {
         let answer = call("POST", REQUESTS, request()).await;
         if answer.code != 403 {
             break answer.ok();
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     };
     assert_eq!(made["spec"]["username"], name);
     made["status"]["conditions"] =

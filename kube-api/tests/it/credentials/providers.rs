@@ -11,6 +11,7 @@ use kube_api::{ApiServer, Clock};
 use kube_store::MemoryStore;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use super::loopback::Loopback;
 use super::{user, whoami};
@@ -198,7 +199,8 @@ async fn keys_outlast_an_outage_but_not_their_withdrawal() {
     later((503, json!({}))).await;
     assert_eq!((whoami(&server, &token).await.code, provider.count("/keys")), (201, 2));
     later((200, json!({"keys": []}))).await;
+    let deadline = Deadline::start();
     while whoami(&server, &token).await.code != 401 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
 }

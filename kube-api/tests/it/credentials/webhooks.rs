@@ -7,6 +7,7 @@ use kube_api::auth::{Authentication, AuthorizationConfiguration, ReviewVersion, 
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
+use test_support::Deadline;
 
 use super::loopback::Loopback;
 use super::{PODS, reviewed, send, user, whoami};
@@ -104,8 +105,9 @@ async fn a_server_that_has_trouble_opens_no_door() {
         });
         let admin = crate::raw::Admin { service: server.as_user(User::admin()), server: server.clone() };
         admin.post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding).await.ok();
+        let deadline = Deadline::start();
         while by_role == 200 && send(&server, "joe", "GET", namespace, Value::Null).await.code != 200 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            deadline.sleep(Duration::from_millis(5)).await;
         }
         assert_eq!(send(&server, "joe", "GET", namespace, Value::Null).await.code, by_role, "{policy}");
         assert_eq!(send(&server, "ann", "GET", namespace, Value::Null).await.code, 403, "{policy}");

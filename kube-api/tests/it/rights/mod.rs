@@ -8,6 +8,7 @@ use kube_api::auth::AuthorizationMode::{Node, Rbac};
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
+use test_support::Deadline;
 use tower::ServiceExt;
 
 use crate::raw::{Answer, collect};
@@ -65,12 +66,13 @@ impl Caller<'_> {
 
     /// Asks until the answer has this code: rights follow their objects a moment later.
     pub(crate) async fn until(&self, code: u16, method: &str, target: &str, body: Value) -> Answer {
+        let deadline = Deadline::start();
         loop {
             let answer = self.send(method, target, body.clone()).await;
             if answer.code == code {
                 return answer;
             }
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+            deadline.sleep(std::time::Duration::from_millis(5)).await;
         }
     }
 }
@@ -100,9 +102,10 @@ pub(crate) async fn grant(server: &ApiServer, name: &str, rules: Value) {
             .unwrap()
             .len()
     };
+    let deadline = Deadline::start();
     // Two are everybody's.
     while count().await <= 2 {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        deadline.sleep(std::time::Duration::from_millis(5)).await;
     }
 }
 
@@ -179,6 +182,7 @@ async fn an_aggregated_role_follows_its_parts() {
     admin.send("POST", &format!("{RBAC}/clusterrolebindings"), eve).await.ok();
     let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": {
         "user": "eve", "resourceAttributes": {"verb": "get", "group": "x", "resource": "things"}}});
+    let deadline = Deadline::start();
     loop {
         let answer = admin
             .send("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", review.clone())
@@ -188,6 +192,6 @@ async fn an_aggregated_role_follows_its_parts() {
             let reason = r#"RBAC: allowed by ClusterRoleBinding "eve" of ClusterRole "admin" to User "eve""#;
             return assert_eq!(answer["status"]["reason"], reason);
         }
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        deadline.sleep(std::time::Duration::from_millis(5)).await;
     }
 }

@@ -1,6 +1,7 @@
 //! What an informer holds.
 
 use proptest::prelude::*;
+use test_support::Deadline;
 
 use super::*;
 use crate::{Informer, decode, decode_metadata};
@@ -110,8 +111,9 @@ async fn followed(script: Vec<Answer>) -> Informer<Pod> {
 async fn followed_by(informer: Informer<Pod>, script: Vec<Answer>) -> Informer<Pod> {
     let (source, asked) = source(script.clone());
     let done = async {
+        let deadline = Deadline::start();
         while asked.lock().len() <= script.len() {
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            deadline.sleep(std::time::Duration::from_millis(1)).await;
         }
     };
     tokio::select! {
@@ -237,8 +239,9 @@ async fn pages_that_are_decoded_side_by_side_are_all_there_and_the_watch_begins_
         source(given_up.into_iter().chain((0..9).map(page)).chain([list("5", "", &[])]).collect());
     let informer = Informer::<Pod>::default();
     let watches = async {
+        let deadline = Deadline::start();
         while !asked.lock().last().is_some_and(|uri| uri.contains("watch=true")) {
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            deadline.sleep(std::time::Duration::from_millis(1)).await;
         }
     };
     tokio::select! {

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use test_support::Deadline;
 use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -92,8 +93,9 @@ impl Day {
 
     /// Creates everything that runs.
     pub(super) async fn furnish(&self) -> Result<(), Failure> {
+        let deadline = Deadline::start();
         while self.api::<ServiceAccount>().get_opt("default").await?.is_none() {
-            sleep(Duration::from_millis(10)).await;
+            deadline.sleep(Duration::from_millis(10)).await;
         }
         for number in 0..self.size.deployments {
             let (name, replicas) = (format!("d-{number:03}"), 1 + self.draw(3));

@@ -248,11 +248,11 @@ mod tests {
 
     #[test]
     fn root_version_2_denies_devices_too() {
-        let all = Hierarchies::detect().unwrap();
-        let Some(v2) = all.v2.filter(|_| rustix::process::geteuid().is_root()) else {
-            let text = b"SKIPPED: cgroup version 2 needs root and its hierarchy mounted\n";
-            let _unheard = std::io::Write::write_all(&mut std::io::stderr(), text);
+        if !test_support::require_root() {
             return;
+        }
+        let Some(v2) = Hierarchies::detect().unwrap().v2 else {
+            return test_support::skip("needs cgroup v2");
         };
         let group = format!("/kube-node-devices-{}", std::process::id());
         let folder = below(&v2, &group);

@@ -68,8 +68,7 @@ fn folders_without_end_are_removed() {
 
 #[test]
 fn what_is_mounted_stays() {
-    if !rustix::process::geteuid().is_root() {
-        let _ = io::stderr().write_all(b"SKIPPED: mounting needs root\n");
+    if !test_support::require_root() {
         return;
     }
     let (dir, folder) = tree();

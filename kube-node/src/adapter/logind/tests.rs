@@ -27,6 +27,9 @@ impl Drop for Bus {
 impl Bus {
     /// Starts it, or says on stderr why the calling test is skipped.
     async fn start(folder: &Path) -> Option<Self> {
+        if !test_support::require_programs(&["dbus-daemon"]) {
+            return None;
+        }
         let (socket, config) = (folder.join("bus"), folder.join("bus.conf"));
         let text = format!(
             "<busconfig><listen>unix:path={}</listen><auth>EXTERNAL</auth><policy context='default'>\
@@ -36,12 +39,7 @@ impl Bus {
         std::fs::write(&config, text).unwrap();
         let mut command = Command::new("dbus-daemon");
         command.arg("--nofork").arg(format!("--config-file={}", config.display()));
-        let Ok(child) = command.spawn() else {
-            // Not eprintln!, which the test harness keeps to itself.
-            let _ = writeln!(std::io::stderr(), "SKIPPED: it needs dbus-daemon");
-            return None;
-        };
-        let bus = Self(child);
+        let bus = Self(command.spawn().unwrap());
         for _ in 0..500 {
             if UnixStream::connect(&socket).await.is_ok() {
                 return Some(bus);

@@ -1,5 +1,7 @@
 //! Pods that claim devices. The time is real, since drivers are on sockets.
 
+use test_support::Deadline;
+
 use super::{isolation::Plain, *};
 use crate::{
     claims::tests::{FakeDriver, NAME},
@@ -104,8 +106,9 @@ async fn a_pod_begins_with_its_claims_prepared_and_they_outlast_an_agent() {
     cluster.until("a", "restarted", again).await;
     assert_eq!(node.devices().await, ["example.com/gpu=made"]);
     cluster.api.delete("a", 1);
+    let deadline = Deadline::start();
     while cluster.api.get("pods", "default", "a").is_some() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        deadline.sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(driver.asked(), ["prepare made", "unprepare made"]);
 }

@@ -13,13 +13,8 @@ fn volumes(dir: &Path) -> LocalVolumes {
 }
 
 fn can_mount() -> bool {
-    let can = rustix::process::geteuid().is_root()
-        && ["/dev/loop-control", "/sbin/mkfs.ext4"].iter().all(|path| Path::new(path).exists());
-    #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-    if !can {
-        eprintln!("SKIPPED: it needs root, loop devices and e2fsprogs");
-    }
-    can
+    let found = ["/dev/loop-control", "/sbin/mkfs.ext4"].iter().all(|path| Path::new(path).exists());
+    test_support::require_root() && test_support::require(found, "needs loop devices and e2fsprogs")
 }
 
 #[tokio::test]

@@ -90,7 +90,7 @@ const TRICKS: [(&str, Trick); 9] = [
     }),
     ("a file is a pipe", |volume, _| special(&volume.join("..data/a"), FileType::Fifo, 0)),
     ("a file is a device without end", |volume, _| {
-        if rustix::process::geteuid().is_root() {
+        if test_support::require_root() {
             special(&volume.join("..data/a"), FileType::CharacterDevice, makedev(1, 5));
         }
     }),

@@ -167,9 +167,7 @@ fn memory_is_bounded_by_the_least_limit() {
 
 #[tokio::test]
 async fn memory_is_given_back() {
-    if !rustix::process::geteuid().is_root() {
-        // Not by a macro: the test's runner keeps what those print of a test that passes.
-        std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: mounting needs root\n").unwrap();
+    if !test_support::require_root() {
         return;
     }
     let node = Node::new();

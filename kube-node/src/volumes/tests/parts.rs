@@ -81,7 +81,7 @@ async fn a_part_that_is_made_is_as_open_as_its_volume() {
     let volume = &mounted.volumes["e"].path;
     fs::create_dir(volume.join("there")).unwrap();
     fs::set_permissions(volume.join("there"), fs::Permissions::from_mode(0o750)).unwrap();
-    if rustix::process::geteuid().is_root() {
+    if test_support::require_root() {
         std::os::unix::fs::chown(volume, Some(1001), Some(1002)).unwrap();
     }
     let top = fs::metadata(volume).unwrap();
@@ -151,8 +151,7 @@ fn security_33_a_part_never_leads_out_while_somebody_swaps_links() {
 /// The runtime looks for a mount's source by its path, and later than the kubelet.
 #[tokio::test]
 async fn security_33_a_part_stays_what_it_was_when_its_path_becomes_a_link() {
-    if !rustix::process::geteuid().is_root() {
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: mounting needs root\n");
+    if !test_support::require_root() {
         return;
     }
     let node = Node::new();

@@ -1,4 +1,3 @@
-use std::io::Write;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -7,6 +6,7 @@ use std::time::Duration;
 use kube_node::adapter::cri::CriRuntime;
 use kube_node::seam::Runtime;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use test_support::{require, require_programs, require_root};
 
 use super::image;
 
@@ -21,30 +21,20 @@ pub(crate) struct Containerd {
     pub(crate) busybox: PathBuf,
 }
 
-/// What the test wants of the machine, or why it can't run here.
-fn requirements() -> Result<PathBuf, &'static str> {
-    let installed = |program: &str| Command::new(program).arg("--version").output().is_ok();
+/// The path of busybox, or `None` if the test is skipped.
+fn requirements() -> Option<PathBuf> {
     let busybox = ["/bin/busybox", "/usr/bin/busybox"].into_iter().map(PathBuf::from).find(|p| p.exists());
-    match (rustix::process::geteuid().is_root(), installed("containerd") && installed("runc"), busybox) {
-        (false, ..) => Err("it needs root"),
-        (_, false, _) => Err("it needs containerd and runc"),
-        (.., None) => Err("it needs busybox-static"),
-        (.., Some(busybox)) => Ok(busybox),
-    }
+    let can_run = require_root()
+        && require_programs(&["containerd", "runc"])
+        && require(busybox.is_some(), "needs busybox-static");
+    busybox.filter(|_| can_run)
 }
 
 impl Containerd {
     /// Starts containerd, or says on stderr why the calling test is skipped. The calling thread moves into containerd's network namespace, where its
     /// streaming server listens; a test's runtime and its connections stay on that thread.
     pub(crate) async fn start() -> Option<Self> {
-        let busybox = match requirements() {
-            Ok(busybox) => busybox,
-            Err(reason) => {
-                // Not eprintln!, which the test harness keeps to itself.
-                let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
-                return None;
-            }
-        };
+        let busybox = requirements()?;
         let dir = tempfile::tempdir().unwrap();
         write_config(dir.path());
         let child = spawn(dir.path());

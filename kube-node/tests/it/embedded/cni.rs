@@ -13,9 +13,9 @@ const PLUGINS: &str = "/usr/lib/cni";
 
 #[tokio::test]
 async fn root_the_reference_plugins_pass_the_contract_suite() {
-    if skip() || !Path::new(PLUGINS).join("ptp").exists() {
-        std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: it needs root and the CNI plugins\n")
-            .unwrap();
+    if skip()
+        || !test_support::require(Path::new(PLUGINS).join("ptp").exists(), "needs the reference CNI plugins")
+    {
         return;
     }
     for kind in ["ptp", "bridge"] {

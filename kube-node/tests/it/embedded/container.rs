@@ -1,5 +1,6 @@
 //! What containers are and how they end.
 
+use std::os::unix::process::CommandExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -172,7 +173,7 @@ async fn root_statistics_are_measured() {
 #[tokio::test]
 async fn without_root_the_runtime_says_that_it_needs_root() {
     if rustix::process::geteuid().is_root() {
-        return;
+        return rerun_as_nobody("embedded::container::without_root_the_runtime_says_that_it_needs_root");
     }
     let dir = tempfile::tempdir().unwrap();
     let network = RoutedNetwork::open(NetworkConfig::new(dir.path().to_owned())).unwrap();
@@ -220,4 +221,14 @@ async fn root_twenty_pods_at_once_come_and_go() {
         node.logged(id, "up").await;
     }
     node.finish().await;
+}
+
+/// Runs a test of this binary in a process of the user `nobody`.
+fn rerun_as_nobody(test: &str) {
+    const NOBODY: u32 = 65_534;
+    // The binary's own path may lead through a directory that only root can enter.
+    let mut command = std::process::Command::new("/proc/self/exe");
+    let output =
+        command.args([test, "--exact"]).uid(NOBODY).gid(NOBODY).env_remove("TMPDIR").output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed;"), "{output:?}");
 }

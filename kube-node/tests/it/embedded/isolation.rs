@@ -168,7 +168,10 @@ async fn root_standard_devices_are_there_and_others_are_denied() {
         "denied",
         "mknod /d b 254 0; head -c 1 /d >/dev/null 2>/denial; tail -c 24 /denial; mknod /n c 1 3 && echo x >/n && echo null",
     );
-    if Path::new("/sys/fs/cgroup/devices").exists() {
+    if test_support::require(
+        Path::new("/sys/fs/cgroup/devices").exists(),
+        "needs the devices controller of cgroup v1",
+    ) {
         assert_eq!(node.output(&pod, denied).await, ["Operation not permitted", "null"]);
     }
     node.finish().await;

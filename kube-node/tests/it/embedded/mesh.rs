@@ -23,11 +23,7 @@ use super::node::{HostNetwork, in_network};
 const LONG: usize = 1 << 20;
 
 fn skip() -> bool {
-    let no_ip = Command::new("ip").arg("-V").output().is_err();
-    if no_ip {
-        let _ = std::io::stderr().write_all(b"SKIPPED: connecting network namespaces needs the ip program\n");
-    }
-    no_ip || super::node::skip()
+    super::node::skip() || !test_support::require_programs(&["ip"])
 }
 
 /// Runs `ip` with these words in a network namespace.

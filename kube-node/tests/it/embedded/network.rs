@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::seam::{NetworkPlugin, PodNetwork, PortMapping, Protocol, Runtime, SandboxFilter, SandboxId};
+use test_support::Deadline;
 
 use super::node::{HostNetwork, Node, in_network, skip};
 
@@ -177,14 +178,16 @@ async fn root_addresses_of_sandboxes_that_are_gone_are_given_back() {
     assert!(error.contains("no free address"), "{error}");
     // The kernel takes the cables away a moment after the namespaces.
     namespaces.truncate(3);
+    let deadline = Deadline::start();
     while cables(&host) > 3 {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        deadline.sleep(std::time::Duration::from_millis(10)).await;
     }
     network.add(&pod("more", &more.path)).await.unwrap();
     assert_eq!(leases(), 4);
     drop(more);
+    let deadline = Deadline::start();
     while cables(&host) > 3 {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        deadline.sleep(std::time::Duration::from_millis(10)).await;
     }
     let again = open(dir.path(), &host).await;
     assert_eq!(leases(), 3, "at the next start");

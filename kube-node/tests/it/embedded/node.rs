@@ -62,13 +62,7 @@ pub(crate) fn in_network<T: Send + 'static>(
 
 /// True, with a word about it, when this process cannot run containers.
 pub(crate) fn skip() -> bool {
-    let root = rustix::process::geteuid().is_root();
-    if !root {
-        // Not eprintln!, which the test harness keeps to itself.
-        let _ =
-            std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: running containers needs root\n");
-    }
-    !root
+    !test_support::require_root()
 }
 
 /// A node with a runtime and a network, cleaned up by [`Node::finish`].

@@ -6,6 +6,7 @@ use futures::StreamExt;
 use kube_node::seam::{
     ContainerReason, ContainerState, Mount, Runtime, RuntimeEventKind, SandboxFilter, SandboxState,
 };
+use test_support::Deadline;
 
 use super::node::{Node, kill_supervisors, script, skip};
 
@@ -30,7 +31,9 @@ async fn root_pods_are_adopted_by_the_next_agent() {
         .restart_after(|| {
             // Ends while no agent is there; the supervisor writes it down.
             std::fs::write(gate.join("open"), "").unwrap();
+            let deadline = Deadline::start();
             while !std::fs::read_to_string(&state).unwrap().contains("\"code\":6") {
+                deadline.check();
                 std::thread::yield_now();
             }
         })

@@ -13,7 +13,7 @@ const HOST_ID: u32 = 1 << 24;
 /// `None` on a kernel without user namespaces.
 async fn pod(node: &Node) -> Option<(SandboxId, SandboxConfig)> {
     if !node.runtime.isolation("").await.unwrap().user_namespaces {
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: it needs user namespaces\n");
+        test_support::skip("needs user namespaces");
         return None;
     }
     let mut config = node.pod("web");

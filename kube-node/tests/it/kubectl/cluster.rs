@@ -1,4 +1,3 @@
-use std::io::Write;
 use std::net::Ipv4Addr;
 use std::process::{Output, Stdio};
 use std::sync::Arc;
@@ -60,9 +59,7 @@ impl NodeConnector for ToAgent {
 impl Cluster {
     /// Starts it, or says on stderr why the calling test is skipped.
     pub(super) async fn start() -> Option<Self> {
-        if std::process::Command::new("kubectl").arg("version").arg("--client").output().is_err() {
-            // Not eprintln!, which the test harness keeps to itself.
-            let _ = writeln!(std::io::stderr(), "SKIPPED: it needs kubectl");
+        if !test_support::require_programs(&["kubectl"]) {
             return None;
         }
         let (dir, stop, to_agent) =

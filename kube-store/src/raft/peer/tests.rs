@@ -7,6 +7,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, PKCS_ECD
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use test_support::Deadline;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -174,9 +175,10 @@ async fn a_group_over_connections_writes_grows_and_shrinks() {
     let joined = Member::start(listener, config, asked).await;
     // It is sent a snapshot, over the connection for those.
     joined.store.wait_for(|status| status.members.len() == 4).await.unwrap();
+    let deadline = Deadline::start();
     while let Err(error) = members[0].store.change_members(vec![MemberChange::Promote(7)]).await {
         assert!(matches!(error, Error::Precondition(_) | Error::Unavailable { .. }), "{error}");
-        tokio::task::yield_now().await;
+        deadline.yield_now().await;
     }
     assert_eq!(joined.store.get("a").await.unwrap().unwrap().value, "1");
 
@@ -237,9 +239,10 @@ async fn what_goes_to_another_member_is_counted_there_and_here() {
     let (sender, follower) = (leads[0], follows[0]);
     let sent = sender.network.metrics().of(follower.store.id());
     let received = follower.network.metrics().of(leader);
+    let deadline = Deadline::start();
     // The follower may not be the one whose disk made the majority.
     while received.received.get() < 10_000 || sent.round_trips.sum() == 0.0 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.sleep(Duration::from_millis(5)).await;
     }
     assert!(sent.sent.get() >= received.received.get(), "nothing comes that was not sent");
     assert_eq!(sender.network.metrics().links().len(), 2);

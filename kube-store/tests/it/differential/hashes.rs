@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kube_store::{Config, EmbeddedStore, Error, EtcdServer, Member, Store};
+use test_support::Deadline;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -69,11 +70,14 @@ async fn hashes_are_etcds() {
     let mut theirs = Side::of_etcd(&etcd.endpoint).await;
     let dir = scratch();
     // A task of the server that has just ended may hold the store a moment longer.
-    let open = async || loop {
-        match EmbeddedStore::open(dir.path(), Config::default()).await {
-            Ok(store) => break Arc::new(store),
-            Err(Error::Unavailable { .. }) => tokio::task::yield_now().await,
-            Err(error) => panic!("{error}"),
+    let open = async || {
+        let deadline = Deadline::start();
+        loop {
+            match EmbeddedStore::open(dir.path(), Config::default()).await {
+                Ok(store) => break Arc::new(store),
+                Err(Error::Unavailable { .. }) => deadline.yield_now().await,
+                Err(error) => panic!("{error}"),
+            }
         }
     };
     let mut differ = Vec::new();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use test_support::Deadline;
 use tokio::task::JoinHandle;
 
 use super::side::{Answer, Side, answer, header};
@@ -127,11 +128,12 @@ impl Side {
     async fn both_stand<T>(&mut self, waiting: &JoinHandle<T>) {
         let (key, range_end) = (PREFIX.0.into(), PREFIX.1.into());
         let range = pb::RangeRequest { key, range_end, count_only: true, ..Default::default() };
+        let deadline = Deadline::start();
         while !waiting.is_finished() {
             if self.kv.range(range.clone()).await.unwrap().into_inner().count == 2 {
                 return;
             }
-            tokio::time::sleep(Duration::from_millis(1)).await;
+            deadline.sleep(Duration::from_millis(1)).await;
         }
     }
 }

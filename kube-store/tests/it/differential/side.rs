@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use test_support::Deadline;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::service::interceptor::InterceptedService;
@@ -96,7 +97,8 @@ pub(super) fn header(header: &mut Option<pb::ResponseHeader>) -> Option<i64> {
 
 /// Time passes differently, and etcd lists keys and leases in no order.
 fn time_to_live(message: &mut pb::LeaseTimeToLiveResponse) -> Option<i64> {
-    if (0..30).contains(&(message.granted_ttl - message.ttl)) {
+    // The shortest TTL that is granted is an hour, so no run lasts for half of one.
+    if (message.granted_ttl / 2..=message.granted_ttl).contains(&message.ttl) {
         message.ttl = message.granted_ttl;
     }
     message.keys.sort();
@@ -306,7 +308,9 @@ impl Side {
     /// started in the past ten times a second, and a compaction cuts those that it did not come to.
     pub(super) async fn settle(&mut self) {
         const LAGGING: &str = "etcd_debugging_mvcc_slow_watcher_total ";
+        let deadline = Deadline::start();
         loop {
+            deadline.check();
             let (_, metrics) = crate::front::get(&self.address, "/metrics").await;
             match metrics.lines().find_map(|line| line.strip_prefix(LAGGING)) {
                 None | Some("0") => return,

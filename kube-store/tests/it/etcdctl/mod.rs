@@ -9,11 +9,10 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use kube_store::{Config, EtcdServer, Member, MemoryStore, ServerConfig};
+use test_support::require_programs;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
-
-use crate::peer::skip;
 
 /// A store being served.
 struct Served {
@@ -30,8 +29,7 @@ impl Served {
     }
 
     async fn with_quota(quota_bytes: u64) -> Option<Self> {
-        if Command::new("etcdctl").arg("version").stdout(Stdio::null()).status().await.is_err() {
-            skip("etcdctl is not installed (apt-get install etcd-client)");
+        if !require_programs(&["etcdctl"]) {
             return None;
         }
         let store = Arc::new(MemoryStore::with_config(Config { quota_bytes, ..Config::default() }).unwrap());

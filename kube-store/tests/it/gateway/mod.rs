@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use h2::client::SendRequest;
 use kube_store::{EtcdServer, Member, MemoryStore, ServerConfig, StoreExt};
+use test_support::require_programs;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
@@ -18,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::codegen::http;
 
 use crate::front::{Identity, certified, config, get, identity};
-use crate::peer::{scratch, skip};
+use crate::peer::scratch;
 use crate::planted::{Planted, STUCK};
 
 /// How long to wait for what should come at once.
@@ -281,6 +282,9 @@ async fn a_token_says_who_calls() {
 /// As etcd, which would take it for the gateway's own.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_in_a_certificate_is_refused_once_there_are_users() {
+    if !require_programs(&["curl"]) {
+        return;
+    }
     let (ours, theirs, unnamed, dir) = (identity(), certified("root"), certified(""), scratch());
     let file = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
     file("ca", &ours.authority);
@@ -308,9 +312,7 @@ async fn a_name_in_a_certificate_is_refused_once_there_are_users() {
         Some(String::from_utf8(output.stdout).unwrap())
     };
     let [named, unnamed] = [&endpoints[0], &endpoints[1]];
-    let Some(told) = range("named", named, "--http1.1").await else {
-        return skip("curl is not installed (apt-get install curl)");
-    };
+    let told = range("named", named, "--http1.1").await.unwrap();
     assert!(told.contains("\"header\""), "{told}");
     enable_users(&plain).await;
     for version in ["--http1.1", "--http2"] {

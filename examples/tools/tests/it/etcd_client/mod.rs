@@ -8,6 +8,7 @@ mod service;
 use std::process::{Command, Stdio};
 
 use etcd_client::{Client, ConnectOptions, Error, GetResponse};
+use test_support::Deadline;
 
 use crate::process::{Process, free_address};
 
@@ -46,6 +47,7 @@ impl Server {
 
     /// Waits until it answers; a client.
     async fn ready(&self, options: Option<ConnectOptions>) -> Client {
+        let deadline = Deadline::start();
         loop {
             let client = Client::connect([&self.address], options.clone()).await;
             if let Ok(mut client) = client
@@ -53,7 +55,7 @@ impl Server {
             {
                 return client;
             }
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            deadline.sleep(std::time::Duration::from_millis(20)).await;
         }
     }
 

@@ -4,6 +4,7 @@ use etcd_client::{
     Client, Error, GetOptions, LeaseGrantOptions, LeaseTimeToLiveOptions, LockOptions, ProclaimOptions,
     PutOptions, ResignOptions,
 };
+use test_support::Deadline;
 
 use super::{Server, found, refusal};
 
@@ -14,8 +15,9 @@ async fn lease(client: &mut Client) -> i64 {
 /// Waits until so many keys begin with this.
 async fn wait_for(client: &mut Client, prefix: &str, keys: i64) {
     let count = Some(GetOptions::new().with_prefix().with_count_only());
+    let deadline = Deadline::start();
     while client.get(prefix, count.clone()).await.unwrap().count() != keys {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        deadline.sleep(std::time::Duration::from_millis(5)).await;
     }
 }
 

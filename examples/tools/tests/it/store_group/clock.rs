@@ -5,10 +5,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use kube_store::{EtcdStore, LeaseRequest, LeaseResponse, PutRequest, Store, StoreExt};
+use test_support::skip;
 
 use super::cluster::{Cluster, SIZE};
 use super::load::Load;
-use super::{PROGRESS, inside, judge, skip};
+use super::{PROGRESS, inside, judge};
 
 const HOUR: i64 = 3600;
 
@@ -59,7 +60,7 @@ fn the_time_of_day_is_set() {
     inside("clock::the_time_of_day_is_set", async {
         let mut cluster = Cluster::start().await;
         let Some(library) = shim(cluster.scratch()) else {
-            return skip("the_time_of_day_is_set", "there is no C compiler");
+            return skip("needs a C compiler");
         };
         let clocks: Vec<PathBuf> =
             (0..SIZE).map(|member| cluster.scratch().join(format!("clock{member}"))).collect();
@@ -92,7 +93,7 @@ fn the_time_of_day_is_set() {
 fn clocks_begin_anew() {
     inside("clock::clocks_begin_anew", async {
         if !Path::new("/proc/self/ns/time").exists() {
-            return skip("clocks_begin_anew", "the kernel has no namespaces for time");
+            return skip("needs time namespaces");
         }
         let mut cluster = Cluster::start().await;
         let load = Load::start(cluster.endpoints());

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kube_store::{EtcdStore, StoreExt};
 use rustix::process::Signal;
+use test_support::Deadline;
 
 use crate::process::Process;
 
@@ -151,6 +152,7 @@ impl Cluster {
 
     /// A member that leads, or one that does not.
     pub(super) async fn pick(&self, is_leader: bool) -> usize {
+        let deadline = Deadline::start();
         loop {
             for member in 0..SIZE {
                 // ENDPOINT, ID, VERSION, SIZE, LEADER, …
@@ -160,7 +162,7 @@ impl Cluster {
                     return member;
                 }
             }
-            tokio::time::sleep(LOOK).await;
+            deadline.sleep(LOOK).await;
         }
     }
 
@@ -174,7 +176,9 @@ impl Cluster {
     /// Lets a member lead.
     pub(super) async fn let_lead(&self, member: usize) {
         let id = self.id(member).await;
+        let deadline = Deadline::start();
         loop {
+            deadline.check();
             let leader = self.pick(true).await;
             if leader == member {
                 return;
@@ -191,8 +195,9 @@ impl Cluster {
     /// Waits until these answer.
     pub(super) async fn answer(&self, endpoints: &[String]) {
         for endpoint in endpoints {
+            let deadline = Deadline::start();
             while tokio::time::timeout(PATIENCE, answers(endpoint)).await.ok().flatten().is_none() {
-                tokio::time::sleep(LOOK).await;
+                deadline.sleep(LOOK).await;
             }
         }
     }
@@ -205,12 +210,13 @@ impl Cluster {
 
     /// Runs etcdctl until it succeeds: the group may be between two leaders.
     pub(super) async fn insist(&self, member: usize, args: &[&str], done: &str) {
+        let deadline = Deadline::start();
         loop {
             let said = self.etcdctl(member, args).await;
             if said.contains(done) {
                 return;
             }
-            tokio::time::sleep(LOOK).await;
+            deadline.sleep(LOOK).await;
         }
     }
 
@@ -277,7 +283,9 @@ impl Machine {
         let holder = Command::new("unshare").args(["--net", "sleep", "infinity"]).spawn().unwrap();
         let holder = Process(holder);
         let (pid, address) = (holder.0.id(), format!("10.99.0.{}", member + 1));
+        let deadline = Deadline::start();
         while !has_namespace(pid) {
+            deadline.check();
             std::thread::yield_now();
         }
         run(&format!("ip link add cable{member} type veth peer name eth0 netns {pid}"));

@@ -1,6 +1,7 @@
 //! A disk that fills up.
 
 use kube_store::{EtcdStore, StoreExt};
+use test_support::Deadline;
 
 use super::cluster::{Cluster, PATIENCE, run};
 use super::load::Load;
@@ -40,7 +41,9 @@ impl Cluster {
         let others: Vec<String> = self.endpoints();
         let others: Vec<&String> =
             others.iter().enumerate().filter(|(at, _)| *at != member).map(|(_, url)| url).collect();
+        let deadline = Deadline::start();
         for n in 0.. {
+            deadline.check();
             if self.has_ended(member) {
                 return;
             }

@@ -11,33 +11,18 @@ mod lies;
 mod load;
 mod network;
 
-use std::process::Command;
+use std::process::{Command, Stdio};
+
+use test_support::{require_programs, require_root};
 
 use self::cluster::Cluster;
 use self::load::{Load, histories};
-use crate::process::skip;
 
 /// Says that the process is in the namespace made for it.
 const INSIDE: &str = "KUBE_STORE_GROUP_TEST";
 
 /// Writes that have to be acknowledged while something is wrong, before it is mended.
 const PROGRESS: usize = 100;
-
-fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
-}
-
-/// Why this machine cannot run the test.
-fn missing() -> Option<String> {
-    if !is_root() {
-        return Some("it needs root, for network namespaces".into());
-    }
-    let is_there = |tool: &str| Command::new("which").arg(tool).output().is_ok_and(|o| o.status.success());
-    ["ip", "nsenter", "unshare", "etcdctl", "mount", "nft", "tc"]
-        .into_iter()
-        .find(|tool| !is_there(tool))
-        .map(|tool| format!("{tool} is not installed"))
-}
 
 /// Runs a test of this binary in namespaces of its own, for networks and mounts: calls itself again in them.
 fn inside(test: &str, scenario: impl Future<Output = ()>) {
@@ -49,17 +34,23 @@ fn inside(test: &str, scenario: impl Future<Output = ()>) {
 }
 
 fn run_inside(test: &str) {
-    if let Some(why) = missing() {
-        return skip(test, &why);
+    if !require_root() || !require_programs(&["ip", "nsenter", "unshare", "etcdctl", "mount", "nft", "tc"]) {
+        return;
     }
-    let status = Command::new("unshare")
+    let output = Command::new("unshare")
         .args(["--net", "--mount", "--"])
         .arg(std::env::current_exe().unwrap())
         .args([test, "--exact", "--nocapture"])
         .env(INSIDE, "1")
-        .status()
+        .stderr(Stdio::inherit())
+        .output()
         .unwrap();
-    assert!(status.success(), "{test} failed in its namespace");
+    // A name that matches no test would succeed too.
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success() && report.contains(" 1 passed;"),
+        "{test} failed in its namespace: {report}"
+    );
 }
 
 #[test]

@@ -188,7 +188,7 @@ fn a_cut_archive_is_an_error() {
 
 #[test]
 fn root_whiteouts_become_overlayfs_own() {
-    if !rustix::process::geteuid().is_root() {
+    if !test_support::require_root() {
         return;
     }
     let (folder, result) = Tar::new().file("a/.wh.gone", "").file("b/.wh..wh..opq", "").unpack();
@@ -208,7 +208,7 @@ fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
 
 #[test]
 fn root_attributes_that_are_the_nodes_are_left_out() {
-    if !rustix::process::geteuid().is_root() {
+    if !test_support::require_root() {
         return;
     }
     // `cap_dac_override,cap_fowner=ep`: its second word begins with a line break.
@@ -265,7 +265,7 @@ fn folders_that_a_layer_does_not_name_are_as_beneath() {
 
 #[test]
 fn root_what_is_hidden_beneath_is_not_taken_over() {
-    if !rustix::process::geteuid().is_root() {
+    if !test_support::require_root() {
         return;
     }
     let data = tempfile::tempdir().unwrap();

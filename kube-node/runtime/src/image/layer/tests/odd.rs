@@ -89,7 +89,7 @@ fn a_later_entry_replaces_a_folder() {
 
 #[test]
 fn root_a_whiteout_is_about_the_layers_beneath() {
-    if !rustix::process::geteuid().is_root() {
+    if !test_support::require_root() {
         return;
     }
     for (what, tar) in [
