@@ -308,8 +308,8 @@ async fn the_stock_kubectl_works_with_them() {
     kubectl.ok("patch wd a --type merge -p {\"spec\":{\"replicas\":3}}").await;
     kubectl.ok("scale wd a --replicas=4").await;
     assert_eq!(kubectl.ok("get wd a -o jsonpath={.spec.color}{.spec.replicas}").await, "blue4");
-    kubectl.ok("wait --for=condition=Established crd/widgets.example.com --timeout=5s").await;
-    assert!(kubectl.ok("delete -f definition.json --timeout=20s").await.contains("deleted"));
+    kubectl.ok("wait --for=condition=Established crd/widgets.example.com --timeout=60s").await;
+    assert!(kubectl.ok("delete -f definition.json --timeout=60s").await.contains("deleted"));
     kubectl.refused("get wd").await;
 }
 

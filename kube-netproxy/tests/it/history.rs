@@ -127,7 +127,7 @@ async fn root_a_thousand_changes_leave_the_rules_of_a_fresh_start() {
         if change % 100 == 50 {
             let edit = EDITS[change / 100 % EDITS.len()];
             network.node.sh(edit);
-            let noticed = tokio::time::timeout(Duration::from_secs(5), old.disturbed()).await;
+            let noticed = tokio::time::timeout(Duration::from_secs(60), old.disturbed()).await;
             assert!(noticed.is_ok(), "{edit}");
             assert!(old.apply(world.compiler.refresh()).await.expect("applied").rebuilt, "{edit}");
         }

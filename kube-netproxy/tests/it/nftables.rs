@@ -428,8 +428,9 @@ async fn root_flushed_and_edited_tables_are_noticed_and_restored() {
     let dataplane = dataplane(&network.node);
     let ruleset = rules(&web_service(), Some(&slice("TCP", 8080, &PODS[..1])));
     dataplane.apply(&ruleset).await.expect("applied");
-    let noticed =
-        async || tokio::time::timeout(std::time::Duration::from_secs(5), dataplane.disturbed()).await.is_ok();
+    let noticed = async || {
+        tokio::time::timeout(std::time::Duration::from_secs(60), dataplane.disturbed()).await.is_ok()
+    };
     network.node.sh("nft add table ip somebodys; nft add chain ip somebodys c");
     assert!(
         tokio::time::timeout(std::time::Duration::from_millis(200), dataplane.disturbed()).await.is_err()

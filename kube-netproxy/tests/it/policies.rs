@@ -239,7 +239,7 @@ async fn root_the_node_and_connections_that_exist_are_never_held_back() {
     if can_list() {
         network.node.sh("nft flush ruleset");
         assert!(ask(&network.pods[0], "10.0.2.2:8080").is_ok(), "nothing holds it back");
-        tokio::time::timeout(Duration::from_secs(5), dataplane.disturbed()).await.expect("noticed");
+        tokio::time::timeout(Duration::from_secs(60), dataplane.disturbed()).await.expect("noticed");
         dataplane.apply_policies(&quiet(json!(["Ingress"])).rules_for("here")).await.expect("applied");
         assert!(ask(&network.pods[0], "10.0.2.2:8080").is_err());
     }

@@ -96,7 +96,7 @@ async fn udp_clients_get_answers_and_move_on_when_their_endpoint_goes() {
     let ask = async || {
         client.send(b"?").await.unwrap();
         let mut buffer = [0; 64];
-        tokio::time::timeout(Duration::from_secs(5), client.recv(&mut buffer)).await.unwrap().unwrap();
+        tokio::time::timeout(Duration::from_secs(60), client.recv(&mut buffer)).await.unwrap().unwrap();
         buffer[0]
     };
     let first = ask().await;

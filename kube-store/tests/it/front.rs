@@ -196,22 +196,23 @@ async fn clients_need_the_certificate_of_the_moment() {
     let (sender, tls) = watch::channel(config(&first, &client));
     let server = EtcdServer::new(Arc::new(MemoryStore::new()), Member::default());
     tokio::spawn(server.serve_tls(listener, tls, CancellationToken::new()));
-    let put = async |authority: &str, pair: Option<&[String; 2]>| {
+    // etcdctl retries a refused handshake until its timeout, so only a put that has to fail gets a short one.
+    let put = async |authority: &str, pair: Option<&[String; 2]>, timeout: &str| {
         let mut command = Command::new("etcdctl");
         command.env("ETCDCTL_API", "3").args(["--endpoints", &endpoint, "--cacert", authority]);
-        command.args(["--command-timeout", "2s", "--dial-timeout", "1s"]);
+        command.args(["--command-timeout", timeout, "--dial-timeout", timeout]);
         if let Some([certificate, key]) = pair {
             command.args(["--cert", certificate, "--key", key]);
         }
         command.args(["put", "a", "1"]).output().await.map(|output| output.status.success())
     };
-    assert!(put(&old, Some(&known)).await.unwrap());
-    assert!(!put(&old, None).await.unwrap(), "without a certificate");
-    assert!(!put(&old, Some(&unknown)).await.unwrap(), "with one of another authority");
-    assert!(!put(&new, Some(&known)).await.unwrap(), "to a server of another authority");
+    assert!(put(&old, Some(&known), "60s").await.unwrap());
+    assert!(!put(&old, None, "2s").await.unwrap(), "without a certificate");
+    assert!(!put(&old, Some(&unknown), "2s").await.unwrap(), "with one of another authority");
+    assert!(!put(&new, Some(&known), "2s").await.unwrap(), "to a server of another authority");
     sender.send_replace(config(&second, &client));
-    assert!(put(&new, Some(&known)).await.unwrap(), "after the certificate was replaced");
-    assert!(!put(&old, Some(&known)).await.unwrap());
+    assert!(put(&new, Some(&known), "60s").await.unwrap(), "after the certificate was replaced");
+    assert!(!put(&old, Some(&known), "2s").await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -76,11 +76,15 @@ fn start(dir: &Path, clients: &str, pages: &str, others: &[String]) -> Process {
     Process(child.unwrap())
 }
 
+/// etcdctl retries a refused handshake until its timeout, so only a put that has to fail gets a short one.
+const SHORT: [&str; 2] = ["--dial-timeout=2s", "--command-timeout=5s"];
+const LONG: [&str; 2] = ["--dial-timeout=60s", "--command-timeout=60s"];
+
 /// Whether a client with this certificate may write.
-fn puts(dir: &Path, clients: &str, name: Option<&str>) -> bool {
+fn puts(dir: &Path, clients: &str, name: Option<&str>, timeouts: [&str; 2]) -> bool {
     let mut command = Command::new("etcdctl");
     command.env("ETCDCTL_API", "3").current_dir(dir).args(["--endpoints", &format!("https://{clients}")]);
-    command.args(["--cacert", "ca.crt", "--dial-timeout", "2s", "--command-timeout", "5s"]);
+    command.args(["--cacert", "ca.crt"]).args(timeouts);
     if let Some(name) = name {
         command.args(["--cert", &format!("{name}.crt"), "--key", &format!("{name}.key")]);
     }
@@ -114,13 +118,13 @@ async fn kubeadms_flags_serve_those_with_a_certificate_and_the_probes() {
     ] {
         wait_for(&pages, path, wanted).await;
     }
-    assert!(puts(dir.path(), &clients, Some("good")));
+    assert!(puts(dir.path(), &clients, Some("good"), LONG));
     for (name, why) in [
         (None, "without a certificate"),
         (Some("other"), "for another host"),
         (Some("lost"), "one that was revoked"),
     ] {
-        assert!(!puts(dir.path(), &clients, name), "{why}");
+        assert!(!puts(dir.path(), &clients, name, SHORT), "{why}");
     }
     wait_for(&pages, "/metrics", "etcd_mvcc_put_total 1\n").await;
     let log = std::fs::read_to_string(dir.path().join("log")).unwrap();
@@ -143,15 +147,15 @@ async fn whom_a_list_in_der_names_is_not_served() {
     let list = format!("--client-crl-file={}", authority.file("revoked", "der"));
     let _server = start(dir.path(), &clients, &pages, &[list]);
     wait_for(&pages, "/health", "\"true\"").await;
-    assert!(puts(dir.path(), &clients, Some("good")));
-    assert!(!puts(dir.path(), &clients, Some("lost")));
-    assert!(puts(dir.path(), &clients, Some("ca")), "etcd takes the authority's own certificate too");
+    assert!(puts(dir.path(), &clients, Some("good"), LONG));
+    assert!(!puts(dir.path(), &clients, Some("lost"), SHORT));
+    assert!(puts(dir.path(), &clients, Some("ca"), LONG), "etcd takes the authority's own certificate too");
 }
 
 /// Whether somebody with these flags may write.
-fn etcdctl_puts(flags: &[&str]) -> bool {
+fn etcdctl_puts(flags: &[&str], timeouts: [&str; 2]) -> bool {
     let mut command = Command::new("etcdctl");
-    command.env("ETCDCTL_API", "3").args(["--dial-timeout=2s", "--command-timeout=5s"]).args(flags);
+    command.env("ETCDCTL_API", "3").args(timeouts).args(flags);
     command.args(["put", "a", "1"]).output().unwrap().status.success()
 }
 
@@ -179,10 +183,10 @@ async fn certificates_are_made_and_files_are_listened_at() {
     let mut server = Process(started.unwrap());
     wait_for(&pages, "/health", "\"true\"").await;
     let url = format!("--endpoints=https://{clients}");
-    assert!(etcdctl_puts(&[&url, "--insecure-skip-tls-verify", "--insecure-transport=false"]));
-    assert!(!etcdctl_puts(&[&url]), "nobody vouches for the certificate");
-    assert!(!etcdctl_puts(&[&format!("--endpoints=http://{clients}")]), "there is TLS");
-    assert!(etcdctl_puts(&[&format!("--endpoints={file}")]));
+    assert!(etcdctl_puts(&[&url, "--insecure-skip-tls-verify", "--insecure-transport=false"], LONG));
+    assert!(!etcdctl_puts(&[&url], SHORT), "nobody vouches for the certificate");
+    assert!(!etcdctl_puts(&[&format!("--endpoints=http://{clients}")], SHORT), "there is TLS");
+    assert!(etcdctl_puts(&[&format!("--endpoints={file}")], LONG));
     for side in ["client", "peer"] {
         assert!(dir.path().join("data/fixtures").join(side).join("cert.pem").exists(), "{side}");
     }

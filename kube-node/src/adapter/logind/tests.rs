@@ -1,7 +1,7 @@
 //! logind played by a mock, on a bus of the test's own.
 
 use std::{
-    io::{PipeReader, Read, Write},
+    io::{PipeReader, Read},
     path::Path,
     process::{Child, Command},
     sync::{

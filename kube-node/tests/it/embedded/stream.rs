@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kube_node::Error;
 use kube_node::seam::{ExecRequest, ExecSession, Runtime, TerminalSize};
+use test_support::Deadline;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::node::{Node, in_network, script, skip};
@@ -62,8 +63,14 @@ async fn root_an_exec_that_cannot_run_or_takes_too_long_is_an_error() {
     let error = node.runtime.exec(&id, command(&["nothing-like-that"])).await.unwrap_err();
     assert!(error.to_string().contains("nothing-like-that"), "{error}");
     let slow = ["sh", "-c", "echo $$ > /pid; sleep 1000"].map(str::to_owned);
-    let error = node.runtime.exec_sync(&id, &slow, Duration::from_millis(300)).await.unwrap_err();
-    assert!(matches!(error, Error::Deadline(_)), "{error}");
+    let has_started = ["sh", "-c", "test -s /pid"].map(str::to_owned);
+    // On a busy machine the timeout may pass before the process has written its id.
+    let deadline = Deadline::start();
+    while node.runtime.exec_sync(&id, &has_started, Duration::from_secs(60)).await.unwrap().exit_code != 0 {
+        deadline.check();
+        let error = node.runtime.exec_sync(&id, &slow, Duration::from_millis(300)).await.unwrap_err();
+        assert!(matches!(error, Error::Deadline(_)), "{error}");
+    }
     // The process is killed with its session.
     let check =
         ["sh", "-c", "read pid < /pid; while test -d /proc/$pid; do sleep 0.02; done"].map(str::to_owned);
@@ -80,14 +87,15 @@ async fn root_exec_with_a_terminal_has_its_size() {
     let node = Node::start().await;
     let pod = node.sandbox("web").await;
     let id = node.run(&pod, script("c", "sleep 1000")).await;
-    let request =
-        ExecRequest { tty: true, stdin: true, ..command(&["sh", "-c", "read go; tty; stty size; exit 4"]) };
+    // The size and the input arrive on separate channels, in either order.
+    let text =
+        r#"read go; tty; until test "$(stty size)" = "45 123"; do sleep 0.02; done; stty size; exit 4"#;
+    let request = ExecRequest { tty: true, stdin: true, ..command(&["sh", "-c", text]) };
     let mut session = node.runtime.exec(&id, request).await.unwrap();
     session.resize.as_ref().unwrap().send(TerminalSize { width: 123, height: 45 }).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(50)).await;
     let mut stdin = session.stdin.take().unwrap();
     stdin.write_all(b"go\n").await.unwrap();
-    let (text, code) = finish(session).await;
+    let (text, code) = tokio::time::timeout(Duration::from_secs(60), finish(session)).await.unwrap();
     assert!(text.contains("/dev/pts/") && text.contains("45 123"), "{text}");
     assert_eq!(code, 4);
     node.finish().await;

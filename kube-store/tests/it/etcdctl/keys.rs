@@ -239,13 +239,14 @@ async fn a_mirror_follows() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_is_kept_alive_until_it_is_revoked() {
     let Some(served) = Served::start().await else { return };
-    let granted = served.ok(&["lease", "grant", "2"]).await;
+    // etcdctl renews after a third of the TTL: this is short enough to wait for, and outlasts a slow start.
+    let granted = served.ok(&["lease", "grant", "30"]).await;
     let id = granted.split(' ').nth(1).unwrap();
     let mut child = served.command(&["lease", "keep-alive", id]).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     for _ in 0..2 {
         let line = lines.next_line().await.unwrap().unwrap();
-        assert_eq!(line, format!("lease {id} keepalived with TTL(2)"));
+        assert_eq!(line, format!("lease {id} keepalived with TTL(30)"));
     }
     served.ok(&["lease", "revoke", id]).await;
     let mut last = String::new();
