@@ -50,6 +50,7 @@ impl VolumeManager {
             (Some((claim, read_only)), ..) => {
                 let bound = bound(&self.client, pod, &claim, volume.ephemeral.is_some()).await?;
                 bound.check_mode(pod, &volume.name)?;
+                self.reserve_exclusive(pod, &bound, dirs).await?;
                 let made = self.persistent(using.limited(Some(read_only)), &bound).await?;
                 Ok(Made { is_block: bound.is_block(), ..made })
             }

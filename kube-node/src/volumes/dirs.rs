@@ -1,6 +1,7 @@
 //! Where the files of a pod are, and that nobody else on the machine sees them.
 
 use std::{
+    ffi::OsStr,
     fs::{DirBuilder, Permissions},
     io,
     os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
@@ -26,6 +27,11 @@ impl PodDirs {
 
     pub(crate) fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// That of another pod of the node.
+    pub(super) fn sibling(&self, uid: &OsStr) -> Self {
+        Self { root: self.root.with_file_name(uid) }
     }
 
     /// Those of the node's other pods.

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
-    Attached, PodDirs, blocking, dirs,
+    Attached, PodDirs, blocking, dirs, exclusive,
     manager::io,
     notes::{self, Note, Staged},
     plugins::{Driver, Plugins},
@@ -63,9 +63,7 @@ impl Drivers {
         blocking(move || {
             let is_other = |(dir, used): &(PathBuf, Note)| *used == note && dir.parent() != own.parent();
             if is_exclusive && notes::in_pods(&root)?.iter().any(is_other) {
-                let text =
-                    "volume uses the ReadWriteOncePod access mode and is already in use by another pod";
-                return Err(Error::Conflict(text.to_owned()));
+                return Err(exclusive::in_use());
             }
             note.write(&own)
         })

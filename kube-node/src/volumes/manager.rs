@@ -22,7 +22,7 @@ use super::{
     local::{self, Kind},
     ownership::Group,
     sources::Sources,
-    teardown::{remove_pod_dir, unmount_below},
+    teardown::{remove_pod_dir, remove_tree, unmount_below},
     users,
 };
 use crate::{
@@ -106,6 +106,8 @@ pub(crate) struct VolumeManager {
     pub(super) attached: Attached,
     /// A device is formatted once.
     pub(super) devices: Locks<PathBuf>,
+    /// Serializes the reservations of a `ReadWriteOncePod` volume, by its name.
+    pub(super) exclusive: Locks<String>,
     /// Whether the kubelet's directory is closed to other users of the machine.
     closed: OnceCell<()>,
 }
@@ -133,6 +135,7 @@ impl VolumeManager {
             drivers,
             attached,
             devices: Locks::default(),
+            exclusive: Locks::default(),
             closed: OnceCell::new(),
         }
     }
@@ -142,7 +145,7 @@ impl VolumeManager {
         Self { attached, ..self }
     }
 
-    fn dirs(&self, uid: &str) -> PodDirs {
+    pub(super) fn dirs(&self, uid: &str) -> PodDirs {
         PodDirs::new(&self.config.root_dir, uid)
     }
 
@@ -232,7 +235,11 @@ impl VolumeManager {
         // A part of a volume that is mounted elsewhere would keep a driver from letting go of it.
         let parts = dirs.subpaths();
         blocking(move || unmount_below(&parts)).await?;
-        self.drivers.unpublish_all(&dirs).await?;
+        // Side by side, so that a driver that hangs does not keep an evicted pod's emptyDirs on the disk.
+        let empty_dirs = dirs.volume("empty-dir", "");
+        let (removed, unpublished) =
+            tokio::join!(blocking(move || remove_tree(&empty_dirs)), self.drivers.unpublish_all(&dirs));
+        unpublished.and(removed)?;
         blocking(move || remove_pod_dir(&dirs)).await?;
         self.drivers.look_for_unused();
         Ok(())

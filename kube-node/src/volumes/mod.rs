@@ -21,6 +21,7 @@ mod context;
 mod csi_node;
 mod dirs;
 mod drivers;
+mod exclusive;
 mod expansion;
 mod files;
 mod filesystem;

@@ -20,11 +20,15 @@ pub(super) fn remove_pod_dir(dirs: &PodDirs) -> Result<()> {
     if let Some(path) = mounts(&drivers)?.first() {
         return Err(Error::Failed(format!("{} is still mounted", path.display())));
     }
-    unmount_below(dirs.root())?;
-    let (Some(pods), Some(name)) = (dirs.root().parent(), dirs.root().file_name()) else { return Ok(()) };
-    let removed = Folder::open(pods).and_then(|pods| pods.remove(name));
-    match removed {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(io("remove", dirs.root())(error)),
+    remove_tree(dirs.root())
+}
+
+/// Unmounts everything below a directory, and removes it.
+pub(super) fn remove_tree(dir: &Path) -> Result<()> {
+    unmount_below(dir)?;
+    let (Some(parent), Some(name)) = (dir.parent(), dir.file_name()) else { return Ok(()) };
+    match Folder::open(parent).and_then(|parent| parent.remove(name)) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(io("remove", dir)(error)),
         _ => Ok(()),
     }
 }

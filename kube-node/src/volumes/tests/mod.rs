@@ -3,6 +3,7 @@
 mod certificates;
 mod crashes;
 mod csi;
+mod exclusive;
 mod files;
 mod group;
 mod kinds;
