@@ -30,6 +30,8 @@ impl std::ops::Add for Content {
 }
 
 /// Counts what is in a folder that containers may write to, without following a link or leaving the file system. This blocks.
+///
+/// Counting stops at two million files. The result is then a lower bound, which still ranks the folder's pod first for eviction.
 pub fn content(path: &Path) -> io::Result<Content> {
     let root = Folder::open(path)?;
     let top = fstat(&root)?;
@@ -57,7 +59,7 @@ pub fn content(path: &Path) -> io::Result<Content> {
                 waiting.push(inner);
             }
             if found.files > MOST_FILES || names > MOST_NAMES {
-                return Err(io::ErrorKind::FileTooLarge.into());
+                return Ok(found);
             }
         }
     }

@@ -1,5 +1,7 @@
 //! Images on the node.
 
+use std::path::PathBuf;
+
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +27,17 @@ pub trait ImageService: Send + Sync {
 
     /// How much room the images take.
     async fn usage(&self) -> Result<FsUsage>;
+
+    /// A directory on the file system that holds images and writable layers (`imagefs`). With `None`, the default, that is the file system of
+    /// the kubelet's own directory.
+    async fn filesystem(&self) -> Result<Option<PathBuf>> {
+        Ok(None)
+    }
+
+    /// Frees data that no image or container needs, such as the layers of a failed pull. Called when the disk is short. The default does nothing.
+    async fn prune(&self) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// An image on the node.

@@ -7,8 +7,8 @@ use futures::stream::BoxStream;
 
 use super::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, ContainerUser,
-    DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation, NodeStats, Resources,
-    RuntimeEvent, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+    DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageService, Isolation, NodeStats,
+    Resources, RuntimeEvent, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 use crate::{Error, Probe, Result, defaults};
 
@@ -169,6 +169,13 @@ pub trait Runtime: Send + Sync {
     /// here.
     async fn cpu_and_memory(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
         self.stats(filter).await
+    }
+
+    /// The bytes and inodes of a container's writable layer, to rank pods when inodes run out. `None`, the default, is for runtimes that do not
+    /// say.
+    async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
+        let _ = id;
+        Ok(None)
     }
 
     /// What the whole node uses, from a runtime whose containers run on another machine than the kubelet or on none. The default answer is nothing:

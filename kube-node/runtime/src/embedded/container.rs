@@ -7,7 +7,7 @@ use kube_node_host::cgroup::resources::limits;
 use kube_node_host::private::private_folder;
 use kube_node_host::usage::content;
 use kube_node_seam::{
-    ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, Resources,
+    ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, FsUsage, Resources,
     RuntimeEventKind, SandboxConfig, SecurityProfile,
 };
 use kube_node_seam::{Error, Result};
@@ -220,15 +220,17 @@ impl Inner {
         Ok(())
     }
 
-    /// What a running container uses; what it has written only with its `files` counted, and 0 where these are too many.
+    /// The usage of a container's writable layer and anonymous volumes. Blocks.
+    pub(super) fn writable_layer(&self, record: &ContainerRecord) -> FsUsage {
+        let folder = self.layout.container(&record.sandbox, &record.id);
+        let [upper, volumes] =
+            ["upper", "volumes"].map(|part| content(&folder.join(part)).unwrap_or_default());
+        let total = upper + volumes;
+        FsUsage { used_bytes: total.bytes, inodes_used: total.files }
+    }
+
+    /// The usage of a running container; that of its writable layer only if `files` are counted.
     pub(super) fn measure(&self, record: &ContainerRecord, files: bool) -> ContainerStats {
-        let written = || {
-            let folder = self.layout.container(&record.sandbox, &record.id);
-            ["upper", "volumes"]
-                .iter()
-                .map(|part| content(&folder.join(part)).map_or(0, |content| content.bytes))
-                .sum()
-        };
         let usage = self.hierarchies.usage(&record.cgroup);
         ContainerStats {
             id: ContainerId(record.id.clone()),
@@ -236,7 +238,7 @@ impl Inner {
             cpu_nanos: usage.cpu_nanos,
             memory_working_set: usage.working_set,
             memory_rss: usage.rss,
-            fs_used: if files { written() } else { 0 },
+            fs_used: if files { self.writable_layer(record).used_bytes } else { 0 },
             pids: usage.pids,
         }
     }

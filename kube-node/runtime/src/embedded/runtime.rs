@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -375,6 +376,12 @@ impl Runtime for EmbeddedRuntime {
         self.measure(filter, false).await
     }
 
+    async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
+        let (inner, record) = (self.inner.clone(), self.inner.container(&id.0)?);
+        let measured = tokio::task::spawn_blocking(move || inner.writable_layer(&record)).await;
+        measured.map(Some).map_err(|error| Error::Failed(error.to_string()))
+    }
+
     fn images(&self) -> Arc<dyn ImageService> {
         Arc::new(NodeImages(self.inner.clone()))
     }
@@ -429,6 +436,14 @@ impl ImageService for NodeImages {
 
     async fn remove(&self, image: &str) -> Result<()> {
         self.0.images.remove(image).await?;
+        self.prune().await
+    }
+
+    async fn filesystem(&self) -> Result<Option<PathBuf>> {
+        Ok(Some(self.0.images.layers_dir()))
+    }
+
+    async fn prune(&self) -> Result<()> {
         let in_use = {
             let state = self.0.state.lock();
             let layers = state.containers.values().flat_map(ContainerRecord::layers);

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kube_node_host::cgroup::resources::limits;
+use kube_node_host::folder::Folder;
 use kube_node_host::private::private_folder;
 use kube_node_seam::{
     Bandwidth, DnsConfig, IdRange, NamespaceMode, Namespaces, PodNetwork, RuntimeEventKind, SandboxConfig,
@@ -235,7 +236,12 @@ impl Inner {
 
 pub(super) async fn remove_folder(folder: std::path::PathBuf) -> Result<()> {
     let doing = format!("remove {}", folder.display());
-    match tokio::fs::remove_dir_all(folder).await {
+    // A container can nest directories deeper than `remove_dir_all` has stack and file descriptors for.
+    let remove = move || match folder.parent().zip(folder.file_name()) {
+        Some((parent, name)) => Folder::open(parent)?.remove(name),
+        None => Ok(()),
+    };
+    match tokio::task::spawn_blocking(remove).await.unwrap_or_else(|error| Err(error.into())) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::io(doing)(error)),
         _ => Ok(()),
     }

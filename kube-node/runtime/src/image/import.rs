@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use kube_node_seam::progress::{Meter, Metered, Progress};
 use kube_node_seam::{Error, Result};
 
+use super::index::Index;
 use super::layer::extract;
 use super::layout::{self, Parts};
 use super::record::Image;
@@ -36,7 +37,11 @@ impl ImageStore {
             }
         };
         let store = self.clone();
-        blocking(move || store.change(|index| index.sources.extend([(key, looks)]))).await?;
+        let record = move |index: &mut Index| {
+            index.sources.retain(|source, _| Path::new(source).exists());
+            index.sources.insert(key, looks);
+        };
+        blocking(move || store.change(record)).await?;
         Ok(images.into_iter().map(|image| image.id).collect())
     }
 

@@ -1,5 +1,7 @@
 //! The image service.
 
+use std::path::PathBuf;
+
 use async_trait::async_trait;
 use cri_client::v1;
 
@@ -47,5 +49,10 @@ impl ImageService for CriRuntime {
     async fn usage(&self) -> Result<FsUsage> {
         let answer = self.client().image_fs_info(v1::ImageFsInfoRequest {}).await.map_err(call)?;
         Ok(stats::usage(&answer.image_filesystems))
+    }
+
+    async fn filesystem(&self) -> Result<Option<PathBuf>> {
+        let answer = self.client().image_fs_info(v1::ImageFsInfoRequest {}).await.map_err(call)?;
+        Ok(answer.image_filesystems.into_iter().find_map(|fs| fs.fs_id).map(|id| id.mountpoint.into()))
     }
 }

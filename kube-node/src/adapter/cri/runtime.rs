@@ -13,7 +13,7 @@ use super::look::{info, running, seconds, startable};
 use super::{CriRuntime, container, linux, look, sandbox, session, stats};
 use crate::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, ContainerUser,
-    DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation, Resources, Runtime,
+    DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageService, Isolation, Resources, Runtime,
     RuntimeEvent, RuntimeEventKind, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 use crate::{Error, Result};
@@ -209,6 +209,13 @@ impl Runtime for CriRuntime {
         let request = v1::ListContainerStatsRequest { filter: Some(stats::filter(filter)) };
         let answer = self.client().list_container_stats(request).await.map_err(call)?;
         Ok(answer.stats.into_iter().filter_map(stats::container).collect())
+    }
+
+    async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
+        let filter = Some(stats::filter(&ContainerFilter::by_id(id.clone())));
+        let answer = self.client().list_container_stats(v1::ListContainerStatsRequest { filter }).await;
+        let layer = answer.map_err(call)?.stats.into_iter().find_map(|stats| stats.writable_layer);
+        Ok(layer.map(|layer| stats::usage(&[layer])))
     }
 
     fn images(&self) -> Arc<dyn ImageService> {
