@@ -24,6 +24,8 @@ pub struct Config {
     pub file_check: Duration,
     /// Plugins that are asked for a registry's credentials before a pull; default none.
     pub credential_providers: crate::image::CredentialProviders,
+    /// Which images on the node a pod may use without credentials for them; default: all but those pulled with a pod's credentials.
+    pub image_verification: crate::image::VerificationPolicy,
     /// Directory for container logs. The kubelet removes those of its own pods when these are gone. Default `/var/log/pods`.
     /// With [`Files::Skip`] it may be empty: then logs come from [`Runtime::logs`](crate::seam::Runtime::logs).
     pub log_dir: PathBuf,
@@ -165,6 +167,7 @@ impl Default for Config {
             static_pod_path: None,
             static_pod_validator: None,
             credential_providers: Default::default(),
+            image_verification: Default::default(),
             file_check: Duration::from_secs(20),
             log_dir: PathBuf::from("/var/log/pods"),
             container_log_links: None,
@@ -259,7 +262,7 @@ impl Config {
         if self.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
             return invalid("oom_score_adj: must be between -1000 and 1000");
         }
-        Ok(())
+        self.image_verification.validate()
     }
 
     /// Where a cgroup such as `/kubepods` is on this node.

@@ -89,7 +89,6 @@
 //!   variables, device nodes, mounts, groups, and hooks of `createContainer` and `startContainer`. A container whose
 //!   device asks for anything else is not started.
 //! - A pod that has had claimed devices is neither reported as terminated nor deleted until their drivers have unprepared them.
-//! - A node that is under disk pressure removes unused images before it evicts a pod, but no exited containers.
 //!
 //! # Map
 //! - [`Agent`] is the whole of it, [`Config`] its settings ([`EvictionHard`] among them), which [`Settings`] reads from a
@@ -107,7 +106,7 @@
 //! - `devices` gives containers what device plugins have, and `claims` what pods claim from DRA drivers; `plugins` finds
 //!   both, and `podresources` tells monitors who has which.
 //! - `volumes`, `env`, `dns` and `objects` prepare what containers find, and [`VolumeFolders`] are persistent
-//!   volumes on this node; `probe` watches over them; [`log`] reads what they print.
+//!   volumes on this node; `probe` watches over them; [`log`] reads what they print, and `container_files` removes it.
 //! - `testing` (feature): what every implementation of a seam has to pass, with a network and a driver in
 //!   memory.
 //! - `cgroups` weighs and limits the node's, the QoS and the pods' cgroups.
@@ -120,6 +119,7 @@ mod agent;
 mod cgroups;
 mod claims;
 mod config;
+mod container_files;
 pub mod csi;
 mod devices;
 mod dns;

@@ -52,7 +52,9 @@ pub(super) fn name_of(pod: &Pod) -> Name {
 impl Mirrors {
     /// These are the static pods from now on.
     pub(super) fn want(&self, pods: Statics) {
-        self.state.lock().wanted = pods;
+        let mut state = self.state.lock();
+        state.refused.retain(|name, _| pods.contains_key(name));
+        state.wanted = pods;
         self.changed.notify_one();
     }
 

@@ -28,6 +28,7 @@ use crate::{
     config::{Config, Files},
     devices::Devices,
     events::Recorder,
+    image::Pulls,
     ledger::Ledger,
     metrics::Metrics,
     node::{Heartbeat, Machine, report_features},
@@ -257,6 +258,7 @@ impl Agent {
             clock: self.clock,
             config: Arc::clone(&self.config),
             events: context.events.clone(),
+            pulls: context.pulls.clone(),
             seen: BTreeMap::new(),
         }
     }
@@ -274,6 +276,8 @@ impl Agent {
         let events = context.events.clone();
         Evictor {
             readings: Box::new(readings),
+            runtime: Arc::clone(&self.runtime),
+            stages: context.stages.clone(),
             metrics: self.metrics.clone(),
             config,
             clock: self.clock,
@@ -337,6 +341,7 @@ impl Agent {
             .waiting_for(self.attached.clone()),
             events,
             objects,
+            pulls: Pulls::open(&self.config, &name).await,
             facts: NodeFacts { node_ips: self.config.node_ips.clone(), runtime: name },
             capacity: self.config.capacity.unwrap_or(machine.capacity),
             random: Mutex::new(fastrand::Rng::with_seed(self.config.seed)),

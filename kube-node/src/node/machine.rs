@@ -1,9 +1,12 @@
 //! Machine information from `/proc`, `/sys` and `/etc`.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use super::pressure::Signals;
-use crate::config::Capacity;
+use crate::{config::Capacity, seam::ImageService};
+
+/// A runtime that hangs must not delay the other eviction signals.
+const IMAGE_FS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Facts that do not change while the kubelet runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -72,10 +75,18 @@ pub(crate) fn disk_left(path: &Path) -> [Left; 2] {
     })
 }
 
-/// What is left of everything that this machine can run short of; `root` is on the disk that counts.
-pub(crate) fn signals(root: &Path) -> Signals {
-    let [disk, inodes] = disk_left(root);
-    [memory_left(), disk, inodes, disk, inodes, pids_left()]
+/// Bytes and inodes of the runtime's image file system; those of `root` if the runtime names none that this process can see.
+pub(crate) async fn image_fs_left(images: &dyn ImageService, root: &Path) -> [Left; 2] {
+    let named = tokio::time::timeout(IMAGE_FS_TIMEOUT, images.filesystem()).await;
+    let (named, root) = (named.ok().and_then(Result::ok).flatten(), root.to_owned());
+    let measure = move || disk_left(&named.filter(|path| path.exists()).unwrap_or(root));
+    tokio::task::spawn_blocking(measure).await.unwrap_or_default()
+}
+
+/// The eviction signals of this machine; `root` is on `nodefs`.
+pub(crate) fn signals(root: &Path, [image_bytes, image_inodes]: [Left; 2]) -> Signals {
+    let [bytes, inodes] = disk_left(root);
+    [memory_left(), bytes, inodes, image_bytes, image_inodes, pids_left()]
 }
 
 /// Processes that the kernel would still make.

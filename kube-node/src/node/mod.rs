@@ -12,7 +12,7 @@ mod tests;
 
 pub(crate) use features::report_features;
 pub(crate) use heartbeat::Heartbeat;
-pub(crate) use machine::{Left, Machine, disk_left, pids_left, signals};
+pub(crate) use machine::{Left, Machine, disk_left, image_fs_left, pids_left, signals};
 pub(crate) use object::{allocatable, allocatable_amounts, labels};
 pub(crate) use pressure::SIGNALS;
 pub(crate) use pressure::{Crossed, Signals};

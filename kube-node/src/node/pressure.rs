@@ -80,7 +80,8 @@ pub(crate) const SIGNALS: [&str; 6] = [
 /// ```
 ///
 /// The default is upstream's: `memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%`.
-/// Images are looked for on the file system of [`Config::root_dir`](crate::Config::root_dir) too.
+/// `nodefs` is the file system of [`Config::root_dir`](crate::Config::root_dir), `imagefs` that of
+/// [`ImageService::filesystem`](crate::seam::ImageService::filesystem).
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EvictionHard {
     thresholds: [Option<Threshold>; 6],

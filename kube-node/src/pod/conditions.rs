@@ -132,7 +132,12 @@ fn initialized(input: &Input<'_>, phase: Phase, init: &[ContainerStatus]) -> Fou
         return Found { kind, status: true, reason: Some("PodCompleted"), message: None };
     }
     let mut apps = input.containers.iter().filter(|c| c.kind == Kind::App);
-    if apps.any(|c| input.observed.latest(c.name()).is_some_and(|s| s.started_at.is_some())) {
+    // The containers of a terminated pod may have been garbage collected.
+    let mut reported = input.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let was_initialized = is_final(phase) && reported.any(|c| c.type_ == kind && c.status == "True");
+    if was_initialized
+        || apps.any(|c| input.observed.latest(c.name()).is_some_and(|s| s.started_at.is_some()))
+    {
         return plain(kind, true);
     }
     let complete = |c: &PodContainer| {

@@ -166,6 +166,9 @@ pub(crate) struct Health {
     pub(crate) restart: Option<(String, Option<i64>)>,
 }
 
+/// The reason of a pod that was evicted, or rejected under node pressure.
+pub(crate) const EVICTED: &str = "Evicted";
+
 /// Why the node ends a pod for good.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ending {
@@ -239,12 +242,13 @@ impl Memory {
         self.starting(&c.name) || keys.iter().any(|key| self.busy.contains(key))
     }
 
-    /// Forgets what was remembered about a container that does not exist any more.
-    pub(crate) fn forget(&mut self, id: &ContainerId) {
-        self.stopping.remove(id);
-        self.hooked.remove(id);
-        self.replaced.remove(id);
-        self.given.remove(id);
+    /// Forgets the containers that no longer exist.
+    pub(crate) fn retain_containers(&mut self, exists: impl Fn(&ContainerId) -> bool) {
+        self.stopping.retain(|id, _| exists(id));
+        self.hooked.retain(|id, _| exists(id));
+        self.replaced.retain(&exists);
+        self.given.retain(|id, _| exists(id));
+        self.users.retain(|id, _| exists(id));
     }
 
     /// Whether containers come or go. A hook or a resize that hangs keeps nothing of a pod whose containers have ended.

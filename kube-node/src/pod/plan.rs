@@ -7,12 +7,12 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::{
     backoff::Backoff,
-    observed::{Busy, Memory, Observed, Volumes, is_alive},
-    phase::{is_final, phase},
+    observed::{Busy, EVICTED, Memory, Observed, Volumes, is_alive},
+    phase::{is_final, phase, says_over},
     resize, restart_all,
     security::has_own_users,
     spec::{Kind, PodContainer, RestartPolicy, pod_policy},
-    stop::{Order, forget, stop, stop_one},
+    stop::{Order, forget, remove_evicted, stop, stop_one},
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxId, SandboxState};
 
@@ -105,6 +105,13 @@ impl Input<'_> {
     pub(crate) fn starts(&self, c: &ContainerStatus) -> bool {
         c.state == ContainerState::Running && self.memory.starting(&c.name)
     }
+
+    /// Whether this kubelet or an earlier one has evicted the pod.
+    pub(crate) fn is_evicted(&self) -> bool {
+        let reported = self.pod.status.as_ref().filter(|status| says_over(status));
+        self.memory.ended.as_ref().is_some_and(|ending| ending.reason == EVICTED)
+            || reported.is_some_and(|status| status.reason.as_deref() == Some(EVICTED))
+    }
 }
 
 /// Seconds that a pod has to end if nobody says otherwise.
@@ -140,12 +147,14 @@ pub(crate) fn plan(input: &Input<'_>, wish: Wish) -> Plan {
     match wish {
         Wish::Run if is_final(phase(input)) => {
             stop(input, &mut plan, input.now + SignedDuration::from_secs(30));
+            remove_evicted(input, &mut plan);
         }
         Wish::Run => run(input, &mut plan),
         Wish::Stop { deadline } => {
             if stop(input, &mut plan, deadline) && input.pod.metadata.deletion_timestamp.is_some() {
                 push_unless_busy(input, &mut plan, Busy::Delete, Action::DeletePod);
             }
+            remove_evicted(input, &mut plan);
         }
         Wish::Gone { deadline } => {
             if stop(input, &mut plan, deadline) {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::{
     api::core::v1::{
         ContainerState as ApiState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting,
-        ContainerStatus as ApiContainerStatus, HostIP, PodIP, PodStatus, ResourceStatus,
+        ContainerStatus as ApiContainerStatus, HostIP, Pod, PodIP, PodStatus, ResourceStatus,
     },
     apimachinery::pkg::apis::meta::v1::Time,
 };
@@ -109,6 +109,8 @@ fn container_status(
     if waits {
         last = latest.filter(|c| c.state == ContainerState::Exited).or(last);
     }
+    let last =
+        last.map(|c| terminated(facts, c)).or_else(|| reported_last(input, &container_id(facts, latest?)));
     let is_gone = stopped && input.pod.metadata.deletion_timestamp.is_some();
     if is_gone && state.waiting.is_some() && had_turn(input, container) {
         state = lost_state();
@@ -132,10 +134,7 @@ fn container_status(
         started: (container.kind != Kind::Ephemeral).then(|| health.is_some_and(|h| h.started)),
         restart_count: i32::try_from(restarts).unwrap_or(i32::MAX),
         state: Some(state),
-        last_state: Some(
-            last.map(|c| ApiState { terminated: Some(terminated(facts, c)), ..Default::default() })
-                .unwrap_or_default(),
-        ),
+        last_state: Some(ApiState { terminated: last, ..Default::default() }),
         resources: shown.map(|c| resize::shown(input, container, c)),
         allocated_resources: shown.and_then(|_| container.spec.resources.as_ref()?.requests.clone()),
         allocated_resources_status: devices(input, name),
@@ -143,6 +142,19 @@ fn container_status(
         volume_mounts: details::mounts(&container.spec, input.memory.is_recursive == Some(true)),
         ..ApiContainerStatus::default()
     }
+}
+
+/// The reported end of the instance before the one with this ID, which may have been garbage collected since.
+fn reported_last(input: &Input<'_>, id: &str) -> Option<ContainerStateTerminated> {
+    let last = reported(input.pod, id)?.last_state.as_ref()?.terminated.as_ref()?;
+    (last.container_id.as_deref() != Some(id)).then(|| last.clone())
+}
+
+/// The entry of a pod's status for the container with this ID, given with or without its runtime's scheme.
+pub(crate) fn reported<'a>(pod: &'a Pod, id: &str) -> Option<&'a ApiContainerStatus> {
+    let status = pod.status.as_ref()?;
+    let mut all = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+    all.find(|c| c.container_id.as_deref().is_some_and(|reported| reported.ends_with(id)))
 }
 
 fn devices(input: &Input<'_>, container: &str) -> Option<Vec<ResourceStatus>> {

@@ -133,6 +133,20 @@ pub(super) fn stop_one(input: &Input<'_>, plan: &mut Plan, status: &ContainerSta
     });
 }
 
+/// Removes the stopped containers and sandboxes of an evicted pod. It waits neither for volumes nor for the API server, which may be stuck on
+/// the same full disk. Containers go first, since removing a sandbox can need free space.
+pub(super) fn remove_evicted(input: &Input<'_>, plan: &mut Plan) {
+    let (containers, sandboxes) = (input.observed.containers(), input.observed.sandboxes());
+    let is_running =
+        containers.iter().any(is_alive) || sandboxes.iter().any(|s| s.state == SandboxState::Ready);
+    if !input.is_evicted() || is_running || input.memory.sandbox_busy() || input.memory.any_container_op() {
+        return;
+    }
+    plan.actions.extend(containers.iter().map(|c| Action::RemoveContainer(c.id.clone())));
+    let sandbox = sandboxes.first().filter(|_| containers.is_empty());
+    plan.actions.extend(sandbox.map(|s| Action::RemoveSandbox(s.id.clone())));
+}
+
 /// Removes what is left of a pod that does not exist any more.
 pub(super) fn forget(input: &Input<'_>, plan: &mut Plan) {
     if input.memory.sandbox_busy() || input.memory.any_container_op() {

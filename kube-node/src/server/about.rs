@@ -47,6 +47,7 @@ pub(super) fn configz(config: &Config) -> Value {
         "allowedUnsafeSysctls": config.allowed_unsafe_sysctls,
         "containerLogMaxSize": config.container_log_max_size.to_string(),
         "containerLogMaxFiles": config.container_log_max_files,
+        "imagePullCredentialsVerificationPolicy": config.image_verification.name(),
         "imageGCHighThresholdPercent": config.image_gc_high_percent,
         "imageGCLowThresholdPercent": config.image_gc_low_percent, "imageMinimumGCAge": time(config.image_gc_min_age),
         "evictionHard": config.eviction_hard.by_signal(),

@@ -49,6 +49,8 @@ pub(super) struct Document {
     pub(super) image_gc_low: Option<u8>,
     #[serde(rename = "imageMinimumGCAge")]
     pub(super) image_minimum_age: Time,
+    #[serde(rename = "imagePullCredentialsVerificationPolicy")]
+    pub(super) verification_policy: Option<String>,
     pub(super) image_service_endpoint: String,
     pub(super) kube_reserved: Pairs,
     pub(super) max_pods: u32,
@@ -61,6 +63,8 @@ pub(super) struct Document {
     pub(super) pod_logs_dir: String,
     pub(super) pod_pids_limit: i64,
     pub(super) port: Option<u16>,
+    #[serde(rename = "preloadedImagesVerificationAllowlist")]
+    pub(super) verification_allowlist: Option<Vec<String>>,
     #[serde(rename = "providerID")]
     pub(super) provider_id: String,
     pub(super) register_with_taints: Vec<Taint>,

@@ -94,6 +94,7 @@ impl Settings {
         settings.read_cgroups(&document)?;
         settings.read_times(&document)?;
         settings.read_files(&document)?;
+        settings.read_image_verification(&document)?;
         settings.read_evictions(&document)?;
         settings.agent.shutdown_grace = read::shutdown_grace(&document)?;
         settings.agent.validate()?;

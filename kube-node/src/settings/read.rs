@@ -11,7 +11,7 @@ use super::{
     document::{Document, Time},
     invalid,
 };
-use crate::{Result, ShutdownGrace};
+use crate::{Result, ShutdownGrace, image::VerificationPolicy};
 
 fn path(text: &str) -> Option<PathBuf> {
     (!text.is_empty()).then(|| PathBuf::from(text))
@@ -137,6 +137,26 @@ impl Settings {
         set(&mut agent.container_log_max_files, document.container_log_max_files);
         set(&mut agent.image_gc_high_percent, document.image_gc_high);
         set(&mut agent.image_gc_low_percent, document.image_gc_low);
+        Ok(())
+    }
+
+    pub(super) fn read_image_verification(&mut self, document: &Document) -> Result<()> {
+        let allowlist = document.verification_allowlist.as_deref().unwrap_or_default();
+        if let Some(name) = document.verification_policy.as_deref().filter(|name| !name.is_empty()) {
+            let unknown = || {
+                invalid(format!(
+                    "invalid configuration: imagePullCredentialsVerificationPolicy: unknown policy {name:?}"
+                ))
+            };
+            self.agent.image_verification =
+                VerificationPolicy::from_name(name, allowlist).ok_or_else(unknown)?;
+        }
+        let is_used =
+            matches!(self.agent.image_verification, VerificationPolicy::NeverVerifyAllowlistedImages(_));
+        if !allowlist.is_empty() && !is_used {
+            let reason = "only the policy NeverVerifyAllowlistedImages uses it";
+            self.ignored.push(("preloadedImagesVerificationAllowlist".to_owned(), reason));
+        }
         Ok(())
     }
 

@@ -38,7 +38,6 @@ const IDLE: &[(&str, &str)] = &[
     ("maxParallelImagePulls", IMAGES),
     ("nodeStatusMaxImages", "the node status lists the 50 largest images"),
     ("podCIDR", "the pod CIDR is read from the Node"),
-    ("preloadedImagesVerificationAllowlist", IMAGES),
     ("protectKernelDefaults", "kernel tunables are never changed"),
     ("readOnlyPort", "there is no read-only port"),
     ("registryBurst", IMAGES),
@@ -97,9 +96,6 @@ fn kept(name: &str) -> Option<(Vec<Value>, &'static str)> {
         }
         "enableDebuggingHandlers" => (json!([true]), "logs and exec are always served"),
         "failCgroupV1" => (json!([false]), "cgroup v1 and v2 are both supported"),
-        "imagePullCredentialsVerificationPolicy" => {
-            (json!(["NeverVerify"]), "any pod may use any image on the node")
-        }
         "memoryManagerPolicy" => (json!(["None"]), "all pods share all memory"),
         "memoryReservationPolicy" => (json!(["None"]), "memory requests are not protected from reclaim"),
         "memorySwap" => (json!([{"swapBehavior": "NoSwap"}]), "containers get no swap"),

@@ -119,6 +119,7 @@ fn what_cannot_be_kept_to_is_refused_by_name() {
         ("kubeReserved: {cpu: lots}", "kubeReserved: \"lots\" is not a quantity"),
         ("kubeReserved: {gpu: '1'}", "cannot reserve \"gpu\""),
         ("containerLogMaxFiles: 1", "container_log_max_files"),
+        ("imagePullCredentialsVerificationPolicy: Never", "imagePullCredentialsVerificationPolicy"),
         ("imageServiceEndpoint: unix:///x", "imageServiceEndpoint"),
         ("shutdownGracePeriod: 100ms", "shutdownGracePeriod 100ms must be either zero or otherwise >= 1 sec"),
         (

@@ -47,6 +47,8 @@ pub(super) struct Inputs {
 pub(super) struct Details {
     /// Bytes and inodes of the node's file system.
     pub(super) disk: [Left; 2],
+    /// The image file system, if it was measured separately.
+    pub(super) image_disk: Option<[Left; 2]>,
     pub(super) images: FsUsage,
     pub(super) pods: HashMap<String, Arc<OnDisk>>,
 }
@@ -85,7 +87,7 @@ impl Inputs {
             let images = Content { bytes: details.images.used_bytes, files: details.images.inodes_used };
             node.network = self.machine.network(self.at);
             node.fs = Some(whole);
-            let image_fs = self.disk(&details.disk, Some(images));
+            let image_fs = self.disk(&details.image_disk.unwrap_or(details.disk), Some(images));
             node.runtime = Some(RuntimeDisks { image_fs, container_fs: whole });
             node.rlimit = self.machine.processes(self.at);
         }

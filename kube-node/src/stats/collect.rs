@@ -16,6 +16,7 @@ use super::summary::Summary;
 use crate::agent::PodTable;
 use crate::cgroups::ALL_PODS;
 use crate::config::{Config, Files};
+use crate::node::image_fs_left;
 use crate::pod::{resources::cgroup_parent, spec::host_network};
 use crate::seam::{ContainerFilter, ContainerStats, Runtime};
 use crate::{Clock, Error, Result};
@@ -60,6 +61,11 @@ impl Collector {
     pub(crate) fn asking(mut self, plugins: crate::volumes::Plugins) -> Self {
         self.disks.get_mut().plugins = plugins;
         self
+    }
+
+    /// Makes the next summary count logs and volumes again, instead of using counts that are up to a minute old.
+    pub(crate) async fn expire_disk_usage(&self) {
+        self.disks.lock().await.expire();
     }
 
     pub(crate) async fn summary(&self, detail: Detail) -> Result<Summary> {
@@ -108,7 +114,8 @@ impl Collector {
             Files::Write => self.on_disk(config, table).await,
             Files::Skip => HashMap::new(),
         };
-        Ok(Details { disk, images, pods })
+        let image_disk = Some(image_fs_left(&*self.runtime.images(), &config.root_dir).await);
+        Ok(Details { disk, image_disk, images, pods })
     }
 
     async fn on_disk(&self, config: &Arc<Config>, table: &PodTable) -> HashMap<String, Arc<OnDisk>> {

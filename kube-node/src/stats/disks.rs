@@ -66,6 +66,11 @@ impl Disks {
         self.last.clone()
     }
 
+    /// Marks every count as old. Each stays in use until a new one is done.
+    pub(super) fn expire(&mut self) {
+        self.last.values_mut().for_each(|last| Arc::make_mut(last).at = Timestamp::MIN);
+    }
+
     /// Begins to count for the pods whose last count is old, if there are any.
     fn begin(&mut self, config: &Arc<Config>, pods: Vec<PodRef>, now: Timestamp) {
         let is_old =

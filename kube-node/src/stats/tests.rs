@@ -56,7 +56,12 @@ fn details(name: &str, volume: Content) -> Details {
     let logs = HashMap::from([("a".to_owned(), Content { bytes: 7, files: 1 })]);
     let on_disk = OnDisk { at: time(AT), logs, volumes };
     let images = FsUsage { used_bytes: 200, inodes_used: 0 };
-    Details { disk: left, images, pods: HashMap::from([("u1".to_owned(), Arc::new(on_disk))]) }
+    Details {
+        disk: left,
+        image_disk: None,
+        images,
+        pods: HashMap::from([("u1".to_owned(), Arc::new(on_disk))]),
+    }
 }
 
 fn pod(volume: serde_json::Value) -> HashMap<String, Kept> {

@@ -15,12 +15,13 @@ use crate::claims::Claims;
 use crate::config::{Capacity, Config, Files};
 use crate::devices::Devices;
 use crate::events::Recorder;
+use crate::image::Pulls;
 use crate::ledger::Ledger;
 use crate::objects::Objects;
 use crate::packed::Model;
 use crate::pod::fields::FieldContext;
 use crate::pod::kept::{Kept, Outline};
-use crate::pod::observed::Ending;
+use crate::pod::observed::{EVICTED, Ending};
 use crate::pod::place::{asks_for_labels, is_wanted};
 use crate::pod::resize::Refusal;
 use crate::pod::security::has_strict_groups;
@@ -82,6 +83,7 @@ pub(crate) struct Context {
     pub(crate) model: Model,
     pub(crate) claims: Arc<Claims>,
     pub(crate) ledger: Ledger,
+    pub(crate) pulls: Pulls,
     /// Shared by workers that change the cgroup of their pod; who reconciles those needs it alone.
     pub(crate) resizing: tokio::sync::RwLock<()>,
 }
@@ -172,7 +174,7 @@ impl Context {
     /// Why the node cannot take a pod beside those it has, if so: upstream's reason and message.
     pub(crate) fn refusal(&self, pod: &Pod, others: &[Kept]) -> Option<(&'static str, String)> {
         if let Some(text) = pressure::refusal(pod, *self.pressures.borrow()) {
-            return Some(("Evicted", text));
+            return Some((EVICTED, text));
         }
         let pod = Outline::of(pod);
         if others.iter().any(|other| ports::clash(&pod.ports, &other.outline().ports)) {

@@ -249,6 +249,7 @@ impl Worker {
         let input = self.input(self.context.clock.now());
         Subject {
             round: input.round(),
+            is_evicted: input.is_evicted(),
             context: Arc::clone(&self.context),
             pod: Arc::clone(&self.pod),
             containers: Arc::clone(&self.containers),

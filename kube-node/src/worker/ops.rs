@@ -10,7 +10,7 @@ use kube::Api;
 
 use super::{Context, claims, hooks, report, resize, start};
 use crate::{
-    Error, Result,
+    Error, Result, container_files,
     events::Level,
     metrics::Metric,
     pod::{
@@ -43,7 +43,7 @@ pub(super) enum Outcome {
     /// These containers have got other resources; then what the pod has as a whole, or why not all have.
     Resized(Vec<(ContainerId, ResourceRequirements)>, Result<Whole>),
     Stopped(ContainerId, Result<()>),
-    Removed(ContainerId),
+    Removed(ContainerId, Result<()>),
     Deleted(Result<()>),
     /// A status was sent; the text of the pod as it is then.
     Reported(Result<String>),
@@ -61,6 +61,7 @@ pub(super) struct Subject {
     pub(super) running: Arc<Vec<(String, ContainerId)>>,
     /// The round that new containers belong to, see [`crate::pod::restart_all`].
     pub(super) round: u32,
+    pub(super) is_evicted: bool,
     /// The pod with the resources that its running containers have, while a resize is not through.
     pub(super) as_running: Option<Arc<Pod>>,
 }
@@ -140,13 +141,7 @@ pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
     let (runtime, metrics) = (subject.context.runtime.clone(), subject.context.metrics.clone());
     match action {
         Action::Mount => Outcome::Mounted(mount(&subject).await),
-        Action::Unmount | Action::Forget => {
-            let unmounted = subject.context.volumes.unmount(&pod_ref(&subject.pod).uid).await;
-            let tell = |error: &Error| {
-                subject.warn("FailedUnMount", format!("UnmountVolume.TearDown failed: {error}"))
-            };
-            Outcome::Unmounted(unmounted.inspect_err(tell))
-        }
+        Action::Unmount | Action::Forget => Outcome::Unmounted(unmount(&subject).await),
         Action::RunSandbox { attempt } => Outcome::Made(run_sandbox(&subject, attempt).await),
         Action::StopSandbox(id) => {
             Outcome::Sandbox(metrics.operation("stop_podsandbox", runtime.stop_sandbox(&id)).await)
@@ -172,10 +167,8 @@ pub(super) async fn perform(subject: Subject, action: Action) -> Outcome {
             Outcome::Stopped(id, result)
         }
         Action::RemoveContainer(id) => {
-            if let Err(error) = metrics.operation("remove_container", runtime.remove_container(&id)).await {
-                tracing::debug!(%id, %error, "failed to remove a container");
-            }
-            Outcome::Removed(id)
+            let result = metrics.operation("remove_container", runtime.remove_container(&id)).await;
+            Outcome::Removed(id, result)
         }
         Action::DeletePod => {
             claims::release(&subject).await;
@@ -196,6 +189,16 @@ async fn mount(subject: &Subject) -> Result<Mounted> {
         subject.context.events.pod(&subject.pod, None, level, reason, message);
     }
     Ok(mounted)
+}
+
+async fn unmount(subject: &Subject) -> Result<()> {
+    let pod = pod_ref(&subject.pod);
+    if subject.is_evicted {
+        container_files::remove_logs(&subject.context.config, &pod).await;
+    }
+    let unmounted = subject.context.volumes.unmount(&pod.uid).await;
+    unmounted
+        .inspect_err(|error| subject.warn("FailedUnMount", format!("UnmountVolume.TearDown failed: {error}")))
 }
 
 async fn run_sandbox(subject: &Subject, attempt: u32) -> Result<()> {

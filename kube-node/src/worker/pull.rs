@@ -1,5 +1,7 @@
 //! Getting a container's image onto the node.
 
+mod access;
+mod credential;
 mod keyring;
 mod plugins;
 
@@ -7,16 +9,18 @@ use std::{pin::pin, time::Duration};
 
 use kube_node_seam::progress::Observer;
 
+use self::credential::Credential;
 use super::{ops::Subject, start::StartError};
 use crate::events::Level;
-use crate::pod::spec::{PodContainer, pod_ref, spec_of};
-use crate::seam::{ImageService, ImageStatus, RegistryAuth};
+use crate::image::Pulls;
+use crate::pod::spec::PodContainer;
+use crate::seam::{ImageService, ImageStatus};
 
 /// When a pull first reports its progress. Each pause is twice the last, since only so many events of a pod are written.
 const FIRST_REPORT: Duration = Duration::from_secs(3);
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 
-/// Makes sure that the image is there, by the container's pull policy.
+/// Makes sure that the image is there, by the container's pull policy. An image that the pod may not use counts as absent.
 pub(super) async fn ensure(subject: &Subject, container: &PodContainer) -> Result<ImageStatus, StartError> {
     let image = container.spec.image.clone().unwrap_or_default();
     let images = subject.context.runtime.images();
@@ -30,7 +34,14 @@ pub(super) async fn ensure(subject: &Subject, container: &PodContainer) -> Resul
         StartError::image("ImageInspectError", message, &image)
     })?;
     let is_absent = present.is_none();
-    match (present, policy) {
+    let name = present.as_ref().map_or(&*image, |status| access::registry_name(&image, status)).to_owned();
+    let usable = match present {
+        Some(status) if policy != "Always" && Box::pin(access::is_allowed(subject, &name, &status)).await => {
+            Some(status)
+        }
+        _ => None,
+    };
+    match (usable, policy) {
         (Some(status), "IfNotPresent" | "Never") => {
             let message = format!("Container image {image:?} already present on machine");
             say(Level::Normal, "Pulled", message);
@@ -43,7 +54,7 @@ pub(super) async fn ensure(subject: &Subject, container: &PodContainer) -> Resul
         }
         _ => {}
     }
-    pull(subject, container, &image).await.map_err(|error| StartError { is_absent, ..error })
+    pull(subject, container, &name).await.map_err(|error| StartError { is_absent, ..error })
 }
 
 /// `Always` for `latest` and untagged images, else `IfNotPresent`; the API server normally fills this in.
@@ -63,16 +74,11 @@ async fn pull(subject: &Subject, container: &PodContainer, image: &str) -> Resul
     };
     say(Level::Normal, "Pulling", format!("Pulling image {image:?}"));
     let began = tokio::time::Instant::now();
-    let mut auths = credentials(subject, image).await;
-    auths.extend(Box::pin(plugins::credentials(subject, image)).await);
+    let credentials = credential::for_image(subject, image).await;
     let report =
         |progress| say(Level::Normal, "PullProgress", format!("Pulling image {image:?}: {progress}"));
-    match subject
-        .context
-        .metrics
-        .operation("pull_image", reporting(fetch(&*images, image, &auths), report))
-        .await
-    {
+    let fetched = Box::pin(fetch(&*images, &subject.context.pulls, image, &credentials));
+    match subject.context.metrics.operation("pull_image", reporting(fetched, report)).await {
         Ok(status) => {
             let took = format!("{:.3}s", began.elapsed().as_secs_f64());
             let text = format!(
@@ -105,44 +111,43 @@ async fn reporting<T>(pull: impl Future<Output = T>, mut report: impl FnMut(Stri
     }
 }
 
-/// Pulls with one after the other of the credentials, or without any; fails with what each attempt said.
+/// Pulls an image, under a recorded intent if a pod's own credentials may be used.
 async fn fetch(
     images: &dyn ImageService,
+    pulls: &Pulls,
     image: &str,
-    auths: &[RegistryAuth],
+    credentials: &[Credential],
+) -> Result<ImageStatus, String> {
+    if credentials.iter().all(|credential| credential.fingerprints.is_empty()) {
+        return try_each(images, pulls, image, credentials).await;
+    }
+    let intent = pulls.begin(images, image).await.map_err(|error| error.to_string())?;
+    let pulled = try_each(images, pulls, image, credentials).await;
+    pulls.end(images, intent).await;
+    pulled
+}
+
+/// Tries the credentials in order, or none if there are none, and records the one that works. Fails with the error of each attempt.
+async fn try_each(
+    images: &dyn ImageService,
+    pulls: &Pulls,
+    image: &str,
+    credentials: &[Credential],
 ) -> Result<ImageStatus, String> {
     let mut errors: Vec<String> = Vec::new();
-    for auth in auths.iter().map(Some).chain(auths.is_empty().then_some(None)) {
-        match images.pull(image, auth).await {
+    for credential in credentials.iter().map(Some).chain(credentials.is_empty().then_some(None)) {
+        match images.pull(image, credential.map(|credential| &credential.auth)).await {
             Ok(id) => {
-                let status = images.status(&id).await.map_err(|error| error.to_string())?;
-                return Ok(ImageStatus { id, ..status.unwrap_or_default() });
+                // Some runtimes answer a pull with a digest reference, and records are by ID.
+                let status = images.status(&id).await.map_err(|error| error.to_string())?.unwrap_or_default();
+                pulls.pulled(&status.id, credential.map_or(&[], |credential| &credential.fingerprints)).await;
+                return Ok(ImageStatus { id, ..status });
             }
             Err(error) => errors.push(error.to_string()),
         }
     }
     errors.dedup();
     Err(if errors.len() == 1 { errors.concat() } else { format!("[{}]", errors.join(", ")) })
-}
-
-/// What the pod's image pull secrets say about the image's registry, best match first.
-async fn credentials(subject: &Subject, image: &str) -> Vec<RegistryAuth> {
-    let namespace = pod_ref(&subject.pod).namespace;
-    let (spec, mut secrets, mut missing) = (spec_of(&subject.pod), Vec::new(), Vec::new());
-    for reference in spec.image_pull_secrets.iter().flatten() {
-        match subject.context.objects.secret(&namespace, &reference.name).await {
-            Ok(Some(secret)) => secrets.push(secret),
-            Ok(None) | Err(_) => missing.push(reference.name.as_str()),
-        }
-    }
-    if !missing.is_empty() {
-        let names = missing.join(", ");
-        let text = format!(
-            "Unable to retrieve some image pull secrets ({names}); attempting to pull the image may not succeed."
-        );
-        subject.warn("FailedToRetrieveImagePullSecret", text);
-    }
-    keyring::matching(&secrets, image)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use k8s_openapi::{
     apimachinery::pkg::api::resource::Quantity,
 };
 
-use super::plan::{Resource, Starved};
+use super::plan::{Filesystem, Resource, Starved};
 use crate::{
     pod::{quantity, resources},
     stats::summary::{self, Disk},
@@ -24,22 +24,34 @@ fn written(disks: [Option<Disk>; 2]) -> u64 {
     disks.into_iter().flatten().map(|disk| disk.used_bytes).sum()
 }
 
+/// A pod's usage of one file system.
+fn disk_usage(pod: &summary::Pod, filesystem: Filesystem, amount: fn(Disk) -> u64) -> u64 {
+    let total = pod.ephemeral_storage.map_or(0, amount);
+    let layers = pod.containers.iter().filter_map(|container| container.rootfs).map(amount).sum();
+    match filesystem {
+        Filesystem::Shared => total,
+        Filesystem::Node => total.saturating_sub(layers),
+        Filesystem::Image => layers,
+    }
+}
+
 impl Candidate {
-    fn uses(&self, resource: Resource) -> Option<i64> {
+    fn uses(&self, &Starved { resource, filesystem, .. }: &Starved) -> Option<i64> {
         let used = self.used.as_ref()?;
         let amount = match resource {
             Resource::Memory => used.used.memory.map_or(0, |memory| memory.working_set_bytes),
-            Resource::Storage => used.ephemeral_storage.map_or(0, |disk| disk.used_bytes),
-            Resource::Inodes => used.ephemeral_storage.and_then(|disk| disk.inodes_used).unwrap_or(0),
+            Resource::Storage => disk_usage(used, filesystem, |disk| disk.used_bytes),
+            Resource::Inodes => disk_usage(used, filesystem, |disk| disk.inodes_used.unwrap_or(0)),
             Resource::Processes => used.processes.map_or(0, |processes| processes.process_count),
         };
         Some(i64::try_from(amount).unwrap_or(i64::MAX))
     }
 
     /// Who goes first: whose use is not known, who uses more than it asked for, whose priority is lower, who uses more.
-    fn rank(&self, resource: Resource) -> (bool, bool, i32, Reverse<i64>) {
+    fn rank(&self, starved: &Starved) -> (bool, bool, i32, Reverse<i64>) {
+        let resource = starved.resource;
         let priority = self.pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0);
-        let Some(used) = self.uses(resource) else { return (false, false, priority, Reverse(0)) };
+        let Some(used) = self.uses(starved) else { return (false, false, priority, Reverse(0)) };
         let asked = match resource {
             Resource::Memory | Resource::Storage => {
                 resources::request(&self.pod, resource.name(), quantity::value)
@@ -52,8 +64,8 @@ impl Candidate {
 }
 
 /// The pod that goes first.
-pub(super) fn victim(resource: Resource, candidates: &[Candidate]) -> Option<&Candidate> {
-    candidates.iter().min_by_key(|candidate| candidate.rank(resource))
+pub(super) fn victim<'a>(starved: &Starved, candidates: &'a [Candidate]) -> Option<&'a Candidate> {
+    candidates.iter().min_by_key(|candidate| candidate.rank(starved))
 }
 
 fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {

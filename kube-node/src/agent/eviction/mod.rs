@@ -1,15 +1,16 @@
 //! Evicts pods from a node under memory, disk or PID pressure, and pods that exceed their ephemeral storage limits.
 //!
-//! `plan`
-//! evaluates the thresholds and `choice` picks the pod; this module does the I/O.
+//! `plan` evaluates the thresholds, `reclaim` frees what no running pod needs, and `choice` picks the pod. Its worker then stops and removes
+//! it; the next eviction waits for that.
 
 mod choice;
 mod plan;
 mod readings;
+mod reclaim;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
@@ -17,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 
 use self::{
     choice::{Candidate, excess, is_limited, message, victim},
-    plan::{Resource, Starved, Watch},
+    plan::{Filesystem, Resource, Starved, Watch},
 };
 use super::{PodTable, images::Reclaim};
 use crate::{
@@ -26,7 +27,14 @@ use crate::{
     events::{Level, Recorder},
     metrics::Metric,
     node::SIGNALS,
-    pod::{observed::Ending, phase::is_over, pressure::is_critical, spec::pod_ref},
+    pod::{
+        observed::{EVICTED, Ending},
+        phase::is_over,
+        pressure::is_critical,
+        spec::pod_ref,
+    },
+    seam::{PodRef, Runtime},
+    worker::Stages,
 };
 
 pub(super) use readings::{Machine, Readings};
@@ -35,8 +43,12 @@ pub(super) use readings::{Machine, Readings};
 pub(super) const BACKLOG: usize = 16;
 /// Between two looks at what pods have on disk.
 const DISK_CHECK: SignedDuration = SignedDuration::from_secs(60);
-/// How long the end of one pod is waited for, beside the time that it has, before another one is asked to go.
-const LONGEST_END: SignedDuration = SignedDuration::from_secs(30);
+/// How long the next eviction waits for the cleanup of a pod, beyond its grace period.
+const CLEANUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
+/// The same under disk pressure, where millions of files may have to be deleted.
+const DISK_CLEANUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
+/// Time for deleted data to show as free: containerd removes snapshots in the background, and so do XFS and Btrfs with blocks.
+const FREE_DELAY: Duration = Duration::from_secs(2);
 
 /// The uid of a pod, and why it ends.
 pub(super) type Order = (String, Ending);
@@ -44,6 +56,8 @@ pub(super) type Order = (String, Ending);
 /// Watches over a node.
 pub(super) struct Evictor {
     pub(super) readings: Box<dyn Readings>,
+    pub(super) runtime: Arc<dyn Runtime>,
+    pub(super) stages: Stages,
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
     pub(super) metrics: crate::metrics::Metrics,
@@ -60,8 +74,8 @@ struct Memory {
     watch: Watch,
     /// The last look at what pods have on disk.
     disks: Option<Timestamp>,
-    /// The pod that went last, and until when it is waited for.
-    last: Option<(String, Timestamp)>,
+    /// Evicted pods that are not cleaned up yet, each with the end of its grace period.
+    ending: Vec<(PodRef, Timestamp)>,
     /// The pods that were told to go. The API server may not know yet that they have, or not answer at all.
     told: BTreeSet<String>,
 }
@@ -84,39 +98,57 @@ impl Evictor {
     }
 
     async fn round(&self, memory: &mut Memory) -> Result<()> {
-        let (now, left) = (self.clock.now(), self.readings.left().await);
-        let (pressures, starved) = memory.watch.look(&self.config, &left, now);
-        self.pressures.send_if_modified(|known| std::mem::replace(known, pressures) != pressures);
-        memory.told.retain(|uid| self.table.kept(uid).is_some());
-        if self.is_ending(memory, now) || self.end_excessive(memory, now).await? {
+        let now = self.clock.now();
+        // Before the signals are read, so that they include what these pods have freed.
+        self.forget_cleaned_up(memory, now).await;
+        let starved = self.check_thresholds(memory).await;
+        let is_on_disk = starved.is_none_or(|starved| starved.resource.is_on_disk());
+        let is_awaited = |(_, end): &(PodRef, Timestamp)| is_on_disk || now < *end + CLEANUP_TIMEOUT;
+        if self.end_excessive(memory, now).await? || memory.ending.iter().any(is_awaited) {
             return Ok(());
         }
         let Some(starved) = starved else { return Ok(()) };
-        let name = starved.resource.name();
-        let text = format!("Attempting to reclaim {name}");
+        let text = format!("Attempting to reclaim {}", starved.resource.name());
         self.events.node(&self.config.node_name, Level::Warning, "EvictionThresholdMet", text);
-        if starved.resource.is_on_disk() && self.reclaim_images(&starved).await {
-            return Ok(());
-        }
+        let Some(starved) = self.reclaim(starved, memory).await else { return Ok(()) };
         let candidates = self.candidates(memory, starved.resource, |_| true).await?;
-        match victim(starved.resource, &candidates) {
-            Some(candidate) => self.evict(&starved, candidate, memory, now).await,
-            None => tracing::warn!(resource = name, "no pod can be evicted"),
+        match victim(&starved, &candidates) {
+            Some(candidate) => self.evict(&starved, candidate, memory).await,
+            None => tracing::warn!(resource = starved.resource.name(), "no pod can be evicted"),
         }
         Ok(())
     }
 
-    /// Whether the pod that was told to go last has not gone: what it leaves may be enough.
-    fn is_ending(&self, memory: &Memory, now: Timestamp) -> bool {
-        let last = memory.last.as_ref().filter(|(_, until)| now < *until);
-        last.is_some_and(|(uid, _)| self.table.get(uid).is_some_and(|pod| runs(&pod)))
+    /// Updates the node's pressure conditions, and returns the resource to reclaim.
+    async fn check_thresholds(&self, memory: &mut Memory) -> Option<Starved> {
+        let left = self.readings.left().await;
+        let (pressures, starved) = memory.watch.look(&self.config, &left, self.clock.now());
+        self.pressures.send_if_modified(|known| std::mem::replace(known, pressures) != pressures);
+        starved
     }
 
-    /// Removes images that nobody uses; whether that is enough.
-    async fn reclaim_images(&self, starved: &Starved) -> bool {
-        self.images.all_unused().await;
-        let left = self.readings.left().await[starved.crossed.signal];
-        left.free >= starved.crossed.least
+    async fn forget_cleaned_up(&self, memory: &mut Memory, now: Timestamp) {
+        memory.told.retain(|uid| self.table.kept(uid).is_some());
+        for (pod, end) in std::mem::take(&mut memory.ending) {
+            if now < end + DISK_CLEANUP_TIMEOUT
+                && (self.stages.runs(&pod.uid) || self.has_leftovers(&pod).await)
+            {
+                memory.ending.push((pod, end));
+            }
+        }
+    }
+
+    /// Under disk pressure removes dead containers, then the images that this leaves unused. Returns what is still short.
+    async fn reclaim(&self, starved: Starved, memory: &mut Memory) -> Option<Starved> {
+        if !starved.resource.is_on_disk() {
+            return Some(starved);
+        }
+        self.remove_dead_containers().await;
+        if starved.filesystem != Filesystem::Node {
+            self.images.all_unused().await;
+        }
+        tokio::time::sleep(FREE_DELAY).await;
+        self.check_thresholds(memory).await
     }
 
     /// The pods that may go, with what they use.
@@ -127,7 +159,7 @@ impl Evictor {
         which: fn(&Pod) -> bool,
     ) -> Result<Vec<Candidate>> {
         let is_told = |pod: &Pod| memory.told.contains(&pod_ref(pod).uid);
-        let may_go = |pod: &Arc<Pod>| runs(pod) && !is_critical(pod) && !is_told(pod) && which(pod);
+        let may_go = |pod: &Arc<Pod>| !is_over(pod) && !is_critical(pod) && !is_told(pod) && which(pod);
         let pods: Vec<Arc<Pod>> = self.table.all().into_iter().filter(may_go).collect();
         if pods.is_empty() {
             return Ok(Vec::new());
@@ -137,16 +169,13 @@ impl Evictor {
         Ok(pods.into_iter().map(|pod| Candidate { used: of(&pod), pod }).collect())
     }
 
-    async fn evict(&self, starved: &Starved, candidate: &Candidate, memory: &mut Memory, now: Timestamp) {
+    async fn evict(&self, starved: &Starved, candidate: &Candidate, memory: &mut Memory) {
         let own =
             candidate.pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30);
         let longest = i64::try_from(self.config.eviction_max_pod_grace.as_secs()).unwrap_or(i64::MAX);
         let grace = if starved.is_hard { 1 } else { own.min(longest) };
-        let uid = pod_ref(&candidate.pod).uid;
-        let end = SignedDuration::from_secs(grace.clamp(0, 24 * 3600));
-        self.metrics.observe(Metric::Evictions, SIGNALS[starved.crossed.signal], std::time::Duration::ZERO);
-        memory.last = Some((uid.clone(), now + end + LONGEST_END));
-        self.order(memory, uid, message(starved, candidate), grace, true).await;
+        self.metrics.observe(Metric::Evictions, SIGNALS[starved.crossed.signal], Duration::ZERO);
+        self.order(memory, pod_ref(&candidate.pod), message(starved, candidate), grace, true).await;
     }
 
     /// Ends pods that have more on disk than they may; whether there were any.
@@ -160,22 +189,19 @@ impl Evictor {
         for candidate in self.candidates(memory, Resource::Storage, is_limited).await? {
             if let Some(message) = excess(&candidate) {
                 any = true;
-                self.order(memory, pod_ref(&candidate.pod).uid, message, 1, false).await;
+                self.order(memory, pod_ref(&candidate.pod), message, 1, false).await;
             }
         }
         Ok(any)
     }
 
-    async fn order(&self, memory: &mut Memory, uid: String, message: String, grace: i64, disrupts: bool) {
+    async fn order(&self, memory: &mut Memory, pod: PodRef, message: String, grace: i64, disrupts: bool) {
+        let uid = pod.uid.clone();
+        memory.ending.push((pod, self.clock.now() + SignedDuration::from_secs(grace.clamp(0, 24 * 3600))));
         memory.told.insert(uid.clone());
         tracing::info!(uid, message, "evicting a pod");
-        let ending = Ending { reason: "Evicted", message, grace: Some(grace), disrupts };
+        let ending = Ending { reason: EVICTED, message, grace: Some(grace), disrupts };
         // Nobody takes orders any more when the agent ends.
         let _unheard = self.orders.send((uid, ending)).await;
     }
-}
-
-/// Whether something of a pod may run, and goes on to.
-fn runs(pod: &Pod) -> bool {
-    !is_over(pod) && pod.metadata.deletion_timestamp.is_none()
 }

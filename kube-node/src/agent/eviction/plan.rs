@@ -50,10 +50,33 @@ impl Resource {
     }
 }
 
+/// The file system that is short, which decides what counts as a pod's usage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Filesystem {
+    /// One for everything.
+    Shared,
+    /// Logs and volumes.
+    Node,
+    /// Images and writable layers.
+    Image,
+}
+
+impl Filesystem {
+    /// Figures decide rather than device numbers, which differ between the subvolumes of one Btrfs pool.
+    fn of(signal: usize, [_, node, _, image, ..]: &Signals) -> Self {
+        match signal {
+            _ if node.all == image.all && node.free.abs_diff(image.free) <= node.all / 100 => Self::Shared,
+            3 | 4 => Self::Image,
+            _ => Self::Node,
+        }
+    }
+}
+
 /// What a pod has to go for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Starved {
     pub(super) resource: Resource,
+    pub(super) filesystem: Filesystem,
     pub(super) crossed: Crossed,
     /// Whether it has to go at once.
     pub(super) is_hard: bool,
@@ -91,7 +114,12 @@ impl Watch {
             !is_within(*patience, now)(since)
         };
         let starved = |is_hard| {
-            move |crossed: Crossed| Starved { resource: Resource::of(crossed.signal), crossed, is_hard }
+            move |crossed: Crossed| Starved {
+                resource: Resource::of(crossed.signal),
+                filesystem: Filesystem::of(crossed.signal, left),
+                crossed,
+                is_hard,
+            }
         };
         let due = soft.into_iter().filter(is_due).map(|(crossed, _)| crossed);
         let all = hard.into_iter().map(starved(true)).chain(due.map(starved(false)));

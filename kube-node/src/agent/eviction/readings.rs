@@ -10,9 +10,12 @@ use crate::{
     agent::PodTable,
     cgroups,
     config::Config,
-    node::{Signals, signals},
-    seam::Runtime,
-    stats::{Collector, Detail, summary::Summary},
+    node::{Signals, image_fs_left, signals},
+    seam::{ContainerId, Runtime},
+    stats::{
+        Collector, Detail,
+        summary::{self, Summary},
+    },
 };
 
 /// What is measured of a node.
@@ -28,6 +31,7 @@ pub(in crate::agent) trait Readings: Send + Sync {
 /// Readings of this machine.
 pub(in crate::agent) struct Machine {
     config: Arc<Config>,
+    runtime: Arc<dyn Runtime>,
     collector: Collector,
 }
 
@@ -38,7 +42,19 @@ impl Machine {
         config: Arc<Config>,
         table: PodTable,
     ) -> Self {
-        Self { config: Arc::clone(&config), collector: Collector::new(runtime, clock, Some((config, table))) }
+        let collector = Collector::new(Arc::clone(&runtime), clock, Some((Arc::clone(&config), table)));
+        Self { config, runtime, collector }
+    }
+
+    /// Adds the inodes of writable layers, which container stats lack.
+    async fn add_layer_inodes(&self, pod: &mut summary::Pod) {
+        for container in &mut pod.containers {
+            let id = ContainerId(container.id.clone());
+            let Ok(Some(layer)) = self.runtime.writable_layer(&id).await else { continue };
+            for disk in [&mut container.rootfs, &mut pod.ephemeral_storage].into_iter().flatten() {
+                disk.inodes_used = Some(disk.inodes_used.unwrap_or(0).saturating_add(layer.inodes_used));
+            }
+        }
     }
 }
 
@@ -46,8 +62,9 @@ impl Machine {
 impl Readings for Machine {
     async fn left(&self) -> Signals {
         let config = Arc::clone(&self.config);
+        let image_fs = image_fs_left(&*self.runtime.images(), &config.root_dir).await;
         let look = move || {
-            let mut left = signals(&config.root_dir);
+            let mut left = signals(&config.root_dir, image_fs);
             // With a reservation, pods meet the limit of their cgroup while the machine still has memory.
             left[0].free =
                 cgroups::memory_left(&config).map_or(left[0].free, |of_pods| of_pods.min(left[0].free));
@@ -59,6 +76,16 @@ impl Readings for Machine {
 
     async fn usage(&self, resource: Resource) -> Result<Summary> {
         let detail = if resource == Resource::Memory { Detail::CpuAndMemory } else { Detail::All };
-        self.collector.summary(detail).await
+        if resource.is_on_disk() {
+            // A pod can fill a disk in less than the minute for which counts are kept.
+            self.collector.expire_disk_usage().await;
+        }
+        let mut summary = self.collector.summary(detail).await?;
+        if resource == Resource::Inodes {
+            for pod in &mut summary.pods {
+                self.add_layer_inodes(pod).await;
+            }
+        }
+        Ok(summary)
     }
 }

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::{Value, from_value, json};
@@ -9,8 +7,9 @@ use super::*;
 use crate::{
     agent::tests::api::FakeApi,
     node::{Left, Signals},
-    seam::PodRef,
+    runtime::fake::FakeRuntime,
     stats::summary::{self, Disk, Summary, Used, Volume},
+    worker::Stage,
 };
 
 /// What a test says of the machine.
@@ -49,6 +48,8 @@ impl Node {
         let evictor = Evictor {
             metrics: crate::metrics::Metrics::default(),
             readings: Box::new(told.clone()),
+            runtime: Arc::new(FakeRuntime::new(clock, Vec::new())),
+            stages: Stages::default(),
             config: Arc::new(Config::default()),
             clock,
             events,
@@ -89,6 +90,17 @@ impl Node {
             volume: vec![Volume { name: "scratch".into(), disk: written, claim: None }],
             ..summary::Pod::default()
         });
+    }
+
+    fn fill_disk(&self) {
+        for signal in [1, 3] {
+            self.told.0.lock().0[signal].free = 50 << 20;
+        }
+    }
+
+    /// The pods that a round evicts.
+    async fn evicted(&mut self) -> Vec<String> {
+        self.round().await.into_iter().map(|(uid, _)| uid).collect()
     }
 
     /// A look at the node a minute later; who has to go, and why.
@@ -136,6 +148,7 @@ async fn the_next_pod_goes_only_when_the_last_has_gone() {
     node.pod("a", json!({}), 50, 0);
     node.pod("b", json!({}), 40, 0);
     node.told.0.lock().0[0].free = 0;
+    node.evictor.stages.set("a", Stage::Runs);
     assert_eq!(node.round().await.len(), 1);
     node.evictor.round(&mut node.memory).await.unwrap();
     assert!(node.orders.try_recv().is_err(), "it is still ending");
@@ -150,7 +163,7 @@ async fn a_full_disk_takes_the_pod_that_fills_it() {
     let mut node = Node::new();
     node.pod("small", json!({}), 900, 10);
     node.pod("large", json!({}), 10, 400);
-    node.told.0.lock().0[1].free = 50 << 20;
+    node.fill_disk();
     let orders = node.round().await;
     let expected = "The node was low on resource: ephemeral-storage. Threshold quantity: 100Mi, available: 50Mi. \
         Container c was using 400Mi, request is 0, has larger consumption of ephemeral-storage. ";
@@ -176,4 +189,67 @@ async fn a_pod_has_no_more_on_disk_than_it_may() {
         assert_eq!(orders.first().map(|(_, ending)| ending.message.as_str()), expected, "{spec}");
         assert!(orders.iter().all(|(_, ending)| !ending.disrupts));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn disk_eviction_waits_until_the_last_pods_files_are_gone() {
+    let (mut node, root) = (Node::new(), tempfile::tempdir().unwrap());
+    node.evictor.config = Arc::new(Config { root_dir: root.path().to_owned(), ..Config::default() });
+    node.pod("small", json!({}), 0, 10);
+    node.pod("large", json!({}), 0, 400);
+    let volumes = root.path().join("pods/large");
+    std::fs::create_dir_all(&volumes).unwrap();
+    node.fill_disk();
+    assert_eq!(node.evicted().await, ["large"]);
+    node.evictor.table.remove("large");
+    assert_eq!(node.evicted().await, [""; 0]);
+    std::fs::remove_dir(volumes).unwrap();
+    node.evictor.round(&mut node.memory).await.unwrap();
+    assert_eq!(node.orders.try_recv().unwrap().0, "small");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_pod_is_evicted_if_reclaiming_frees_enough() {
+    let (mut node, (images, mut requests)) = (Node::new(), Reclaim::new());
+    node.evictor.images = images;
+    node.pod("a", json!({}), 0, 400);
+    node.fill_disk();
+    let told = node.told.clone();
+    tokio::spawn(async move {
+        let _done = requests.recv().await;
+        told.0.lock().0 = [PLENTY; 6];
+    });
+    assert_eq!(node.evicted().await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn eviction_ranks_by_usage_of_the_file_system_that_is_short() {
+    for (signal, expected) in [(1, "volume"), (2, "volume"), (3, "layer"), (4, "layer")] {
+        let mut node = Node::new();
+        node.pod("layer", json!({}), 0, 0);
+        node.pod("volume", json!({}), 0, 0);
+        {
+            let (signals, summary) = &mut *node.told.0.lock();
+            signals[3] = Left { free: 2000 << 20, all: 2000 << 20 };
+            signals[signal].free = 0;
+            let disk =
+                |amount| Some(Disk { used_bytes: amount, inodes_used: Some(amount), ..Disk::default() });
+            for (pod, (layer, total)) in summary.pods.iter_mut().zip([(90, 100), (1, 50)]) {
+                (pod.containers[0].rootfs, pod.ephemeral_storage) = (disk(layer), disk(total));
+            }
+        }
+        assert_eq!(node.evicted().await, [expected], "{}", SIGNALS[signal]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_terminating_pod_that_fills_the_disk_is_evicted() {
+    let mut node = Node::new();
+    node.pod("small", json!({}), 0, 10);
+    node.pod("large", json!({}), 0, 400);
+    let mut large = Pod::clone(&node.evictor.table.get("large").unwrap());
+    large.metadata.deletion_timestamp = from_value(json!("2026-01-02T00:00:00Z")).unwrap();
+    node.evictor.table.insert("large", Arc::new(large));
+    node.fill_disk();
+    assert_eq!(node.evicted().await, ["large"]);
 }

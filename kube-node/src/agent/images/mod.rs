@@ -14,7 +14,8 @@ use crate::{
     Clock, Result,
     config::{Config, Files},
     events::{Level, Recorder},
-    node::{Left, disk_left},
+    image::Pulls,
+    node::{Left, image_fs_left},
     seam::{ContainerFilter, ImageStatus, Runtime},
 };
 
@@ -24,6 +25,7 @@ pub(super) struct Collector {
     pub(super) clock: Clock,
     pub(super) config: Arc<Config>,
     pub(super) events: Recorder,
+    pub(super) pulls: Pulls,
     /// What is known about the images on the node, by id.
     pub(super) seen: BTreeMap<String, Seen>,
 }
@@ -65,13 +67,10 @@ impl Collector {
             requests.close();
             std::future::pending::<()>().await;
         }
+        self.check_disk().await;
+        // Images from before this kubelet are old. Otherwise pods would be evicted in their place for the first minutes after a restart.
+        self.seen.values_mut().for_each(|seen| seen.first = Timestamp::UNIX_EPOCH);
         loop {
-            let root = self.config.root_dir.clone();
-            let disk = tokio::task::spawn_blocking(move || disk_left(&root)[0]).await.unwrap_or_default();
-            if let Err(error) = self.round(disk).await {
-                tracing::warn!(%error, "image garbage collection failed");
-                self.say("ImageGCFailed", error.to_string());
-            }
             let next = tokio::time::Instant::now() + self.config.image_gc_check;
             while let Ok(Some(done)) = tokio::time::timeout_at(next, requests.recv()).await {
                 // Who never wants images removed has a reason.
@@ -83,13 +82,25 @@ impl Collector {
                 let _gone = done.send(());
             }
             tokio::time::sleep_until(next).await;
+            self.check_disk().await;
+        }
+    }
+
+    async fn check_disk(&mut self) {
+        let [disk, _] = image_fs_left(&*self.runtime.images(), &self.config.root_dir).await;
+        if let Err(error) = self.round(disk).await {
+            tracing::warn!(%error, "image garbage collection failed");
+            self.say("ImageGCFailed", error.to_string());
         }
     }
 
     /// Removes as many images as the state of the disk asks for.
     async fn round(&mut self, disk: Left) -> Result<()> {
         let (high, low) = (self.config.image_gc_high_percent, self.config.image_gc_low_percent);
-        let Some(excess) = excess(disk, high, low) else { return self.look().await.map(drop) };
+        let Some(excess) = excess(disk, high, low) else {
+            self.pulls.prune(&*self.runtime.images()).await;
+            return self.look().await.map(drop);
+        };
         let freed = self.remove_unused(excess).await?;
         if freed < excess {
             let text = format!(
@@ -119,7 +130,7 @@ impl Collector {
     async fn remove_unused(&mut self, excess: u64) -> Result<u64> {
         let ((images, now), service) = (self.look().await?, self.runtime.images());
         let age = SignedDuration::try_from(self.config.image_gc_min_age).unwrap_or(SignedDuration::MAX);
-        let (mut freed, mut failure) = (0, None);
+        let (mut freed, mut failure) = (0, service.prune().await.err());
         for image in victims(&images, &self.seen, now, age) {
             if freed >= excess {
                 break;
@@ -131,6 +142,7 @@ impl Collector {
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
+        self.pulls.prune(&*service).await;
         failure.filter(|_| freed < excess).map_or(Ok(freed), Err)
     }
 

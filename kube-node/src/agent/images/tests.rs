@@ -23,7 +23,14 @@ impl Node {
         let (events, write) = Recorder::new(api.client(), clock, "n1".to_owned(), CancellationToken::new());
         tokio::spawn(write);
         let seen = BTreeMap::new();
-        let collector = Collector { runtime: Arc::new(runtime.clone()), clock, config, events, seen };
+        let collector = Collector {
+            runtime: Arc::new(runtime.clone()),
+            clock,
+            config,
+            events,
+            pulls: Pulls::default(),
+            seen,
+        };
         Self { api, runtime, collector }
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod api;
 mod claims;
+mod cleanup;
 mod forced;
 mod isolation;
 mod logs;
@@ -9,6 +10,7 @@ mod machine_end;
 mod malformed;
 mod ownership;
 mod panics;
+mod private_images;
 mod replacing;
 mod resizing;
 mod rest;

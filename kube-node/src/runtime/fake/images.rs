@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kube_node_seam::image_name::normalize;
+use kube_node_seam::image_name::{normalize, repository};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
@@ -28,20 +28,29 @@ impl ImageService for FakeImages {
     }
 
     async fn status(&self, image: &str) -> Result<Option<ImageStatus>> {
-        let state = self.state.lock();
-        let found = state.images.get(&normalize(image));
-        Ok(found.or_else(|| state.images.values().find(|i| i.id == image)).cloned())
+        let (state, name) = (self.state.lock(), normalize(image));
+        let by_digest = || state.images.values().find(|i| i.id == image || i.repo_digests.contains(&name));
+        Ok(state.images.get(&name).or_else(by_digest).cloned())
     }
 
-    async fn pull(&self, image: &str, _: Option<&RegistryAuth>) -> Result<ImageRef> {
+    async fn pull(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<ImageRef> {
         let name = normalize(image);
         let mut state = self.state.lock();
         if let Some(text) = state.scripts.get(image).and_then(|s| s.pull_error.clone()) {
             return Err(Error::Failed(text));
         }
+        let repository = repository(&name);
+        if state
+            .logins
+            .get(repository)
+            .is_some_and(|accepted| auth.is_none_or(|auth| !accepted.contains(auth)))
+        {
+            return Err(Error::Failed(format!("pull access denied for {repository}")));
+        }
+        if let Some(present) = state.images.values().find(|i| i.repo_digests.contains(&name)) {
+            return Ok(present.id.clone());
+        }
         let id = digest_of(&name);
-        let repository =
-            name.split('@').next().unwrap_or(&name).rsplit_once(':').map_or(name.as_str(), |(r, _)| r);
         let status = ImageStatus {
             id: id.clone(),
             repo_digests: vec![format!("{repository}@{id}")],

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use futures::{StreamExt, stream::BoxStream};
 use ipnet::IpNet;
 use jiff::Timestamp;
+use kube_node_seam::image_name::{normalize, repository};
 use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tokio_stream::wrappers::{BroadcastStream, errors::BroadcastStreamRecvError};
@@ -21,8 +22,8 @@ use crate::{
     seam::{
         ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStats,
         ContainerStatus, DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation,
-        NodeStats, Probe, Resources, Runtime, RuntimeEvent, RuntimeEventKind, RuntimeInfo, SandboxConfig,
-        SandboxFilter, SandboxId, SandboxState, SandboxStatus,
+        NodeStats, Probe, RegistryAuth, Resources, Runtime, RuntimeEvent, RuntimeEventKind, RuntimeInfo,
+        SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus,
     },
 };
 
@@ -59,6 +60,11 @@ impl FakeRuntime {
     /// Sets what containers of `image` (as the pod writes it) do from now on.
     pub fn script(&self, image: impl Into<String>, script: Script) {
         self.state.lock().scripts.insert(image.into(), script);
+    }
+
+    /// Makes the repository of `image` private: from now on pulls from it fail without one of these credentials.
+    pub fn require_login(&self, image: &str, accepted: Vec<RegistryAuth>) {
+        self.state.lock().logins.insert(repository(&normalize(image)).to_owned(), accepted);
     }
 
     /// Ends a running container's process with this exit code.

@@ -13,7 +13,7 @@ use crate::{
     Error, Result,
     seam::{
         ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus,
-        ImageStatus, NodeStats, SandboxConfig, SandboxId, SandboxState, SandboxStatus,
+        ImageStatus, NodeStats, RegistryAuth, SandboxConfig, SandboxId, SandboxState, SandboxStatus,
     },
 };
 
@@ -23,6 +23,8 @@ pub(super) struct State {
     pub(super) containers: HashMap<ContainerId, Box<Container>>,
     pub(super) images: BTreeMap<String, ImageStatus>,
     pub(super) scripts: HashMap<String, Script>,
+    /// The credentials that private repositories accept.
+    pub(super) logins: HashMap<String, Vec<RegistryAuth>>,
     pub(super) cidrs: Vec<IpNet>,
     /// When the node began, and the CPU time of containers that have ended since.
     since: Timestamp,
@@ -38,6 +40,7 @@ impl State {
             containers: HashMap::new(),
             images: BTreeMap::new(),
             scripts: HashMap::new(),
+            logins: HashMap::new(),
             cidrs,
             since,
             spent: 0,

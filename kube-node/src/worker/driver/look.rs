@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::Worker;
 use crate::{
-    Result, log,
+    Result, container_files, log,
     pod::{names, observed::Observed, resize::adopted, spec::pod_ref},
     seam::{ContainerFilter, ContainerState, ContainerStatus, SandboxFilter},
     volumes::{PodDirs, blocking},
@@ -53,20 +53,34 @@ impl Worker {
             }
         }
         self.last_words.retain(|id, _| found.iter().any(|c| c.id == *id));
-        self.memory.given.retain(|id, _| found.iter().any(|c| c.id == *id));
+        self.memory.retain_containers(|id| found.iter().any(|c| c.id == *id));
         self.adopt(&found).await;
         self.find_users(&found).await;
         self.find_images().await;
         let observed = Observed::new(sandboxes, found);
         self.find_recursion(&observed).await;
+        self.remove_old_files(&observed).await;
         if let Some(ready) = observed.ready_sandbox() {
             self.memory.addresses.clone_from(&ready.ips);
         }
         Ok(observed)
     }
 
+    /// Removes the files of runs that the runtime no longer has, whoever removed them and whenever; those of the last two runs stay.
+    async fn remove_old_files(&self, observed: &Observed) {
+        for name in self.containers.iter().map(|container| container.name()) {
+            let attempts = |of: &Observed| of.instances(name).map(|c| c.attempt).collect::<Vec<_>>();
+            let existing = attempts(observed);
+            let Some(&latest @ 2..) = existing.first() else { continue };
+            if existing != attempts(&self.observed) {
+                let is_obsolete = move |attempt| attempt < latest - 1 && !existing.contains(&attempt);
+                container_files::remove_runs(&self.context.config, &pod_ref(&self.pod), name, is_obsolete)
+                    .await;
+            }
+        }
+    }
+
     async fn find_users(&mut self, found: &[ContainerStatus]) {
-        self.memory.users.retain(|id, _| found.iter().any(|c| c.id == *id));
         for ContainerStatus { id, .. } in found.iter().filter(|c| c.state != ContainerState::Created) {
             if !self.memory.users.contains_key(id)
                 && let Ok(user) = self.context.runtime.container_user(id).await

@@ -88,8 +88,11 @@ impl Worker {
                     self.held.insert(Busy::Stop(id), now + RETRY);
                 }
             }
-            Outcome::Removed(id) => {
-                self.memory.forget(&id);
+            Outcome::Removed(id, result) => {
+                if let Err(error) = result {
+                    tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "failed to remove a container");
+                    self.held.insert(Busy::Remove(id), now + RETRY);
+                }
             }
             Outcome::Deleted(result) => {
                 // The watch will tell that the pod is gone; should it not, it is deleted again.

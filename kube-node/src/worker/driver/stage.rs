@@ -37,6 +37,10 @@ impl Stages {
         self.0.borrow().get(uid) == Some(&Stage::Runs)
     }
 
+    pub(crate) fn is_settled(&self, uid: &str) -> bool {
+        self.0.borrow().get(uid) == Some(&Stage::Settled)
+    }
+
     pub(crate) fn subscribe(&self) -> watch::Receiver<BTreeMap<String, Stage>> {
         self.0.subscribe()
     }

@@ -35,6 +35,10 @@ impl Worker {
     /// Until when no status is worth telling, because the pod's start or its end goes on without a hitch.
     pub(super) fn silence(&self, wish: Wish, planned: &[Action], now: Timestamp) -> Option<Timestamp> {
         let until = self.untold_since?.checked_add(QUICK).ok().filter(|until| now < *until)?;
+        // The status has to record how the containers of an evicted pod ended before they are removed.
+        if self.input(now).is_evicted() {
+            return None;
+        }
         let is_busy =
             planned.iter().any(|action| *action != Action::DeletePod) || !self.memory.busy.is_empty();
         let has_ended = self.observed.containers().iter().any(|c| c.state == ContainerState::Exited);

@@ -15,6 +15,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube_node_seam::image_name::normalize;
 use serde_json::{Map, Value};
 
+use super::credential::Credential;
 use crate::seam::RegistryAuth;
 
 /// Docker Hub's first address, under which its clients still keep its credentials.
@@ -26,8 +27,9 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 
 /// The credentials in `secrets` that are meant for an image, those to try first first.
-pub(super) fn matching(secrets: &[Secret], image: &str) -> Vec<RegistryAuth> {
-    select(secrets.iter().flat_map(entries), image)
+pub(super) fn matching(secrets: &[Secret], image: &str) -> Vec<Credential> {
+    let all = secrets.iter().flat_map(|secret| entries(secret).into_iter().map(move |entry| (entry, secret)));
+    select(all, image, Credential::of_secret)
 }
 
 /// Whether a place, as a secret or a plugin's `matchImages` has it, is meant for an image with this normalized name.
@@ -35,15 +37,20 @@ pub(super) fn is_meant(place: &str, image: &str) -> bool {
     covers(&cleaned(place), image)
 }
 
-/// Of places with their credentials, those that are meant for an image, those to try first first.
-pub(super) fn select(entries: impl IntoIterator<Item = (String, Value)>, image: &str) -> Vec<RegistryAuth> {
-    let mut places: Vec<(String, Value)> =
-        entries.into_iter().map(|(place, entry)| (cleaned(&place), entry)).collect();
+/// Of places with their credentials and their source, those that are meant for an image, best match first.
+pub(super) fn select<S: Copy>(
+    entries: impl IntoIterator<Item = ((String, Value), S)>,
+    image: &str,
+    credential: impl Fn(RegistryAuth, S) -> Credential,
+) -> Vec<Credential> {
+    let mut places: Vec<(String, (Value, S))> =
+        entries.into_iter().map(|((place, entry), source)| (cleaned(&place), (entry, source))).collect();
     // A longer path comes before its beginning, and a letter before an asterisk. Secrets with one place stay in the pod's order.
     places.sort_by(|(one, _), (other, _)| other.cmp(one));
     let image = normalize(image);
-    let auths = |is_meant: &dyn Fn(&str) -> bool| -> Vec<RegistryAuth> {
-        places.iter().filter(|(place, _)| is_meant(place)).filter_map(|(_, entry)| auth(entry)).collect()
+    let auths = |is_meant: &dyn Fn(&str) -> bool| -> Vec<Credential> {
+        let meant = places.iter().filter(|(place, _)| is_meant(place));
+        meant.filter_map(|(_, (entry, source))| Some(credential(auth(entry)?, *source))).collect()
     };
     let found = auths(&|place| covers(place, &image));
     match found.is_empty() && image.starts_with("docker.io/") {

@@ -8,15 +8,14 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::Api;
 use kube_node_seam::image_name::{normalize, repository};
 
-use super::keyring;
+use super::{credential::Credential, keyring};
 use crate::image::provider::{Account, Plugin, TokenAttributes};
 use crate::pod::spec::{pod_ref, spec_of};
-use crate::seam::RegistryAuth;
 use crate::worker::ops::Subject;
 use crate::{Error, Result};
 
 /// What the plugins for this image say. One that fails is skipped, as upstream does; why is for the node's log, since its output is not the pod's.
-pub(super) async fn credentials(subject: &Subject, image: &str) -> Vec<RegistryAuth> {
+pub(super) async fn credentials(subject: &Subject, image: &str) -> Vec<Credential> {
     let (name, mut auths) = (normalize(image), Vec::new());
     for plugin in subject.context.config.credential_providers.plugins() {
         if !plugin.match_images().iter().any(|place| keyring::is_meant(place, &name)) {
@@ -37,7 +36,7 @@ pub(super) async fn credentials(subject: &Subject, image: &str) -> Vec<RegistryA
     auths
 }
 
-async fn ask(subject: &Subject, plugin: &Plugin, image: &str) -> Result<Vec<RegistryAuth>> {
+async fn ask(subject: &Subject, plugin: &Plugin, image: &str) -> Result<Vec<Credential>> {
     let name = spec_of(&subject.pod).service_account_name.clone().filter(|name| !name.is_empty());
     let account = match (plugin.token_attributes(), name) {
         (Some(attributes), Some(name)) => match account(subject, &name, attributes).await? {
@@ -48,7 +47,8 @@ async fn ask(subject: &Subject, plugin: &Plugin, image: &str) -> Result<Vec<Regi
         _ => None,
     };
     let entries = plugin.provide(repository(image), account.as_ref()).await.map_err(Error::Failed)?;
-    Ok(keyring::select(entries, image))
+    let account = account.as_ref().map(|account| account.uid.as_str());
+    Ok(keyring::select(entries.into_iter().map(|entry| (entry, account)), image, Credential::of_plugin))
 }
 
 /// The pod's service account with a token bound to the pod; `None` if it lacks a required annotation.

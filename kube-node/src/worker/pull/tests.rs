@@ -2,7 +2,10 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::{Error, seam::FsUsage};
+use crate::{
+    Error,
+    seam::{FsUsage, RegistryAuth},
+};
 
 /// A registry that lets one user in, and remembers who came.
 #[derive(Default)]
@@ -42,8 +45,11 @@ async fn credentials_are_tried_until_some_are_taken() {
         (&[], &["nobody"], Err("nobody may not")),
     ] {
         let auth = |user: &&str| RegistryAuth { username: (*user).to_owned(), ..RegistryAuth::default() };
-        let (images, auths) = (Guarded::default(), users.iter().map(auth).collect::<Vec<_>>());
-        let found = fetch(&images, "example.com/app", &auths).await;
+        let (images, auths) = (
+            Guarded::default(),
+            users.iter().map(|user| Credential::of_plugin(auth(user), None)).collect::<Vec<_>>(),
+        );
+        let found = fetch(&images, &Pulls::default(), "example.com/app", &auths).await;
         assert_eq!(found.as_ref().map(|status| &*status.id).map_err(|error| &**error), expected);
         assert_eq!(*images.0.lock(), asked);
     }

@@ -16,7 +16,7 @@ fn for_places(places: &[&str]) -> Secret {
 }
 
 fn users(secrets: &[Secret], image: &str) -> Vec<String> {
-    matching(secrets, image).into_iter().map(|auth| auth.username).collect()
+    matching(secrets, image).into_iter().map(|found| found.auth.username).collect()
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn credentials_are_read_in_all_their_forms() {
         let words = |auth: RegistryAuth| (auth.username, auth.password, auth.identity_token);
         let expected =
             expected.map(|(user, word, token)| (user.to_owned(), word.to_owned(), token.to_owned()));
-        assert_eq!(found.into_iter().map(words).next(), expected, "{entry}");
+        assert_eq!(found.into_iter().map(|found| words(found.auth)).next(), expected, "{entry}");
     };
     let packed = STANDARD.encode("me:a:b");
     check(json!({"auth": packed}), Some(("me", "a:b", "")));

@@ -1,0 +1,59 @@
+//! The files that each run of a container leaves outside the runtime: its log, its rotated logs and its termination message.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use crate::{
+    Error,
+    config::{Config, Files},
+    pod::config::log_dir,
+    seam::PodRef,
+    volumes::{PodDirs, blocking},
+};
+
+/// Removes the files of those runs of a container whose attempt `is_obsolete`. Failures are logged.
+pub(crate) async fn remove_runs(
+    config: &Config,
+    pod: &PodRef,
+    container: &str,
+    is_obsolete: impl Fn(u32) -> bool + Send + 'static,
+) {
+    let messages = PodDirs::new(&config.root_dir, &pod.uid).containers();
+    let dirs = [log_dir(&config.log_dir, pod), messages].map(|dir| dir.join(container));
+    let remove = move || {
+        let files = dirs.iter().flat_map(|dir| runs_in(dir)).filter(|(attempt, _)| is_obsolete(*attempt));
+        files.map(|(_, path)| ignore_missing(fs::remove_file(path))).fold(Ok(()), io::Result::and)
+    };
+    run(config, pod, remove).await;
+}
+
+/// Removes all logs of a pod. Failures are logged.
+pub(crate) async fn remove_logs(config: &Config, pod: &PodRef) {
+    let dir = log_dir(&config.log_dir, pod);
+    run(config, pod, move || ignore_missing(fs::remove_dir_all(dir))).await;
+}
+
+async fn run(config: &Config, pod: &PodRef, remove: impl FnOnce() -> io::Result<()> + Send + 'static) {
+    if config.files == Files::Write
+        && let Err(error) = blocking(move || remove().map_err(Error::io("remove container files"))).await
+    {
+        tracing::warn!(%pod, %error, "failed to clean up after a container");
+    }
+}
+
+fn runs_in(dir: &Path) -> impl Iterator<Item = (u32, PathBuf)> + use<> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter_map(|entry| Some((attempt_of(entry.file_name().to_str()?)?, entry.path())))
+}
+
+/// The attempt of a termination message (`3`), a log (`3.log`) or a rotated log (`3.log.20260101-000000.gz`).
+fn attempt_of(file: &str) -> Option<u32> {
+    let mut parts = file.split('.');
+    parts.next()?.parse().ok().filter(|_| parts.next().is_none_or(|extension| extension == "log"))
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

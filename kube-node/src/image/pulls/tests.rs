@@ -1,0 +1,81 @@
+use super::*;
+use crate::{Clock, runtime::fake::FakeRuntime, seam::Runtime};
+
+struct Node {
+    root: tempfile::TempDir,
+    images: Arc<dyn ImageService>,
+}
+
+impl Node {
+    fn new() -> Self {
+        Self {
+            root: tempfile::tempdir().unwrap(),
+            images: FakeRuntime::new(Clock::system(), Vec::new()).images(),
+        }
+    }
+
+    async fn open(&self) -> Pulls {
+        Pulls::open(&Config { root_dir: self.root.path().to_owned(), ..Config::default() }, "fake").await
+    }
+
+    async fn pull(&self, image: &str) -> ImageStatus {
+        let id = self.images.pull(image, None).await.unwrap();
+        self.images.status(&id).await.unwrap().unwrap()
+    }
+
+    fn file(&self) -> PathBuf {
+        self.root.path().join("image-pulls/fake.json")
+    }
+}
+
+#[tokio::test]
+async fn an_interrupted_pull_leaves_its_image_private() {
+    let node = Node::new();
+    let (pulls, before) = (node.open().await, node.pull("example.com/app:1").await);
+    let _killed = pulls.begin(&*node.images, "example.com/app:2").await.unwrap();
+    let (private, other) = (node.pull("example.com/app:2").await, node.pull("example.com/other").await);
+    assert_eq!(pulls.record_of(&private).await, Record::default());
+    let restarted = node.open().await;
+    for _ in 0..3 {
+        assert_eq!(restarted.record_of(&private).await, Record::default());
+        assert!(restarted.record_of(&before).await.preloaded && restarted.record_of(&other).await.preloaded);
+        restarted.prune(&*node.images).await;
+    }
+    assert!(restarted.record_of(&node.pull("example.com/app:3").await).await.preloaded, "the intent is gone");
+}
+
+#[tokio::test]
+async fn an_intent_lasts_until_its_last_pull_ends() {
+    let node = Node::new();
+    let (pulls, images) = (node.open().await, &*node.images);
+    let (first, second) =
+        (pulls.begin(images, "app:1").await.unwrap(), pulls.begin(images, "app:2").await.unwrap());
+    pulls.end(images, first).await;
+    pulls.prune(images).await;
+    pulls.prune(images).await;
+    let private = node.pull("app:2").await;
+    pulls.end(images, second).await;
+    assert!(!pulls.record_of(&private).await.preloaded);
+    assert!(pulls.record_of(&node.pull("app:3").await).await.preloaded);
+}
+
+#[tokio::test]
+async fn pull_records_are_bounded_and_pruned_with_their_images() {
+    let node = Node::new();
+    let (pulls, image) = (node.open().await, node.pull("app").await);
+    pulls.pulled(&image.id, &Vec::from_iter((0..500).map(|n| n.to_string()))).await;
+    assert_eq!(node.open().await.record_of(&image).await.fingerprints.len(), 200);
+    node.images.remove(&image.id).await.unwrap();
+    pulls.prune(&*node.images).await;
+    assert_eq!(read(&node.file()).unwrap(), Records::default());
+}
+
+#[tokio::test]
+async fn damaged_pull_records_make_no_image_preloaded() {
+    let node = Node::new();
+    let image = node.pull("app").await;
+    node.open().await.pulled(&image.id, &["a".to_owned()]).await;
+    std::fs::write(node.file(), "{").unwrap();
+    node.open().await.prune(&*node.images).await;
+    assert_eq!(node.open().await.record_of(&image).await, Record::default());
+}

@@ -1,0 +1,104 @@
+//! Which images a pod may use without proving that it could pull them (KEP-2535).
+
+use kube_node_seam::image_name::{normalize, repository};
+
+use crate::{Error, Result};
+
+/// The kubelet's `imagePullCredentialsVerificationPolicy`.
+///
+/// A pod may use an image that is present if the policy exempts it, if it was pulled without any pod's credentials, or if the pod has
+/// credentials that it was pulled with. Otherwise the image counts as absent: it is pulled again, or with `imagePullPolicy: Never` refused.
+/// An image is preloaded if it came onto the node other than by a pull that this kubelet recorded.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum VerificationPolicy {
+    /// Exempts every image.
+    NeverVerify,
+    /// Exempts preloaded images.
+    #[default]
+    NeverVerifyPreloadedImages,
+    /// Exempts preloaded images of these repositories, each a full name (`docker.io/library/nginx`) or a prefix (`example.com/team/*`).
+    NeverVerifyAllowlistedImages(Vec<String>),
+    /// Exempts no image of a registry.
+    AlwaysVerify,
+}
+
+impl VerificationPolicy {
+    /// The policy's name in a `KubeletConfiguration`.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::NeverVerify => "NeverVerify",
+            Self::NeverVerifyPreloadedImages => "NeverVerifyPreloadedImages",
+            Self::NeverVerifyAllowlistedImages(_) => "NeverVerifyAllowlistedImages",
+            Self::AlwaysVerify => "AlwaysVerify",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str, allowlist: &[String]) -> Option<Self> {
+        let allowlisted = Self::NeverVerifyAllowlistedImages(allowlist.to_vec());
+        let all = [Self::NeverVerify, Self::NeverVerifyPreloadedImages, allowlisted, Self::AlwaysVerify];
+        all.into_iter().find(|policy| policy.name() == name)
+    }
+
+    /// Whether every pod may use a preloaded image of this normalized name.
+    pub(crate) fn exempts_preloaded(&self, name: &str) -> bool {
+        let repository = repository(name);
+        let covers = |pattern: &String| match pattern.strip_suffix('*') {
+            Some(prefix) => repository.starts_with(prefix),
+            None => repository == pattern,
+        };
+        match self {
+            Self::NeverVerify | Self::NeverVerifyPreloadedImages => true,
+            // No registry could verify an image that was built on the node.
+            _ if repository.starts_with("localhost/") => true,
+            Self::NeverVerifyAllowlistedImages(allowlist) => allowlist.iter().any(covers),
+            Self::AlwaysVerify => false,
+        }
+    }
+
+    pub(crate) fn validate(&self) -> Result<()> {
+        let Self::NeverVerifyAllowlistedImages(allowlist) = self else { return Ok(()) };
+        allowlist.iter().find(|pattern| !is_valid(pattern)).map_or(Ok(()), |pattern| {
+            let expected = "expected a full image name without tag or digest, or a prefix that ends in /*";
+            Err(Error::Invalid(format!("preloadedImagesVerificationAllowlist: {pattern:?}: {expected}")))
+        })
+    }
+}
+
+fn is_valid(pattern: &str) -> bool {
+    let is_plain = |text: &str| !text.is_empty() && !text.contains(|c: char| c == '*' || c.is_whitespace());
+    match pattern.strip_suffix("/*") {
+        Some(prefix) => is_plain(prefix),
+        None => is_plain(pattern) && repository(&normalize(pattern)) == pattern,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn allowlist(pattern: &str) -> VerificationPolicy {
+        VerificationPolicy::NeverVerifyAllowlistedImages(vec![pattern.to_owned()])
+    }
+
+    #[test]
+    fn the_allowlist_matches_repositories_and_prefixes() {
+        for (pattern, image, expected) in [
+            ("example.com/app", "example.com/app:1", true),
+            ("example.com/app", "example.com/app@sha256:1", true),
+            ("example.com/app", "example.com/app2:1", false),
+            ("example.com/team/*", "example.com/team/a/b:1", true),
+            ("example.com/team/*", "example.com/team-b/a:1", false),
+        ] {
+            allowlist(pattern).validate().unwrap();
+            assert_eq!(allowlist(pattern).exempts_preloaded(image), expected, "{pattern} {image}");
+        }
+    }
+
+    #[test]
+    fn invalid_allowlist_patterns_are_refused() {
+        for pattern in ["", "*", "/*", "nginx", "example.com/app:1", "example.com/a*", " example.com/*"] {
+            assert!(allowlist(pattern).validate().is_err(), "{pattern:?}");
+        }
+    }
+}
