@@ -15,8 +15,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use test_support::Deadline;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::control_plane::ControlPlane;
@@ -93,9 +92,12 @@ impl Day {
 
     /// Creates everything that runs.
     pub(super) async fn furnish(&self) -> Result<(), Failure> {
-        let deadline = Deadline::start();
+        let deadline = Instant::now() + Duration::from_secs(600);
         while self.api::<ServiceAccount>().get_opt("default").await?.is_none() {
-            deadline.sleep(Duration::from_millis(10)).await;
+            if Instant::now() >= deadline {
+                return Err("the default service account was not created".into());
+            }
+            sleep(Duration::from_millis(10)).await;
         }
         for number in 0..self.size.deployments {
             let (name, replicas) = (format!("d-{number:03}"), 1 + self.draw(3));
