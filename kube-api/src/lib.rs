@@ -63,7 +63,8 @@
 //!   survive a lost connection to the store, unless it has compacted their revision meanwhile or is restored from a
 //!   backup.
 //! - Servers have no identity Lease. A `Scale` has no table, and `meta.k8s.io/v1beta1` is offered as JSON and YAML only.
-//! - A URL has at most 65,534 bytes, and a body nests at most 128 levels deep.
+//! - A URL has at most 65,534 bytes, and an object nests at most 120 levels deep, with its `managedFields`, which record a
+//!   field 5 levels deeper than it is. A deeper object is refused with 400; one that is stored already stays readable and writable.
 //! - Protobuf bodies must name their kind.
 //!
 //! # Differences from upstream

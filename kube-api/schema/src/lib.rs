@@ -26,6 +26,8 @@ pub mod budget;
 #[doc(hidden)]
 pub mod dated;
 #[doc(hidden)]
+pub mod nesting;
+#[doc(hidden)]
 pub mod object;
 #[doc(hidden)]
 pub mod pieces;

@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 
 use crate::dated::Dated;
 use crate::error::{Error, Result};
+use crate::nesting;
 use crate::pointer::Reach;
 
 const METADATA: &[u8] = b"\"metadata\":{";
@@ -102,8 +103,7 @@ pub fn with_version(stored: &Bytes, revision: Revision) -> Bytes {
 
 /// Stored bytes as a value with its version.
 pub fn decode(stored: &[u8], revision: Revision) -> Result<Value> {
-    let mut object: Value =
-        serde_json::from_slice(stored).map_err(|e| Error::internal(format!("stored object: {e}")))?;
+    let mut object = nesting::parse(stored).map_err(|e| Error::internal(format!("stored object: {e}")))?;
     set_version(&mut object, revision);
     Ok(object)
 }

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::charge::Step;
 use super::graceful::is_finished;
+use super::readable::check_encoded;
 use super::{Registry, Subject, Written};
 
 /// A write that nobody has refused.
@@ -33,6 +34,12 @@ impl Registry {
         let bytes = self.stored_bytes(kind, &new, owners).await?;
         let shown = if kind.is_stored() { bytes.clone() } else { object::encode_owned(&new, owners)? };
         let gone = stored.filter(|_| is_finished(kind, &new));
+        if gone.is_none() {
+            check_encoded(&bytes, stored)?;
+            if !kind.is_stored() {
+                check_encoded(&shown, stored)?;
+            }
+        }
         let matters = old.is_some() || stored.is_none();
         let [old, new] = self.needed(subject, [old, Some(new).filter(|_| matters)]);
         if is_dry || (stored.is_some_and(|stored| stored.bytes == bytes) && !self.is_stale(subject).await?) {

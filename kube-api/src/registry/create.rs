@@ -9,6 +9,7 @@ use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
 use super::commit::Decided;
+use super::readable::check_proposed;
 use super::shape::address;
 use super::{Form, Proposal, Registry, Subject, Written};
 use crate::policy::admission::{Operation, Shown};
@@ -74,6 +75,7 @@ impl Registry {
         let (subject, prefix) = (named(addressed, object), meta(object, "generateName").to_owned());
         self.begin(&subject, object)?;
         let managers = owners.unwrap_or_else(|| self.first_owner(&subject, object, options));
+        check_proposed(object, &managers, None)?;
         let mut shown = Shown { managers, old_managers: "", is_name_generated };
         let review = subject.review(Operation::Create, options.dry_run);
         let identity = IDENTITY.map(|key| object["metadata"].get(key).cloned());

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kind;
+use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::pieces::List;
 use kube_api_storage::body::Body;
@@ -29,9 +30,18 @@ pub(crate) struct Page {
 }
 
 impl Registry {
-    /// One page. The newest state and whatever the cache has come from the cache, a given revision, further pages and events from
-    /// the store.
+    /// One page, with a warning if the collection has objects that cannot be decoded. These keep nobody from the others.
     pub(crate) async fn list(&self, subject: &Subject, options: &ListOptions) -> Result<Page> {
+        let page = self.list_decodable(subject, options).await?;
+        if let Ok(cache) = self.cache(&subject.kind) {
+            warn_omitted(cache.undecodable(&keys::prefix(&subject.kind, &subject.namespace)));
+        }
+        Ok(page)
+    }
+
+    /// The newest state and whatever the cache has come from the cache, a given revision, further pages and events from
+    /// the store.
+    async fn list_decodable(&self, subject: &Subject, options: &ListOptions) -> Result<Page> {
         let filter = self.filter(&subject.kind, &subject.namespace, &subject.name, options)?;
         let cache = self.shown(&subject.kind)?;
         if !options.continue_token.is_empty() {
@@ -102,6 +112,14 @@ impl Registry {
     }
 }
 
+fn warn_omitted(count: usize) {
+    if count > 0 {
+        notes::warn(format!(
+            "the list omits {count} stored object(s) that cannot be decoded; the API server's log has their keys"
+        ));
+    }
+}
+
 fn expired(error: kube_store::Error) -> Error {
     match error {
         kube_store::Error::Compacted { .. } => Error::Expired(
@@ -123,7 +141,13 @@ impl Page {
     /// The page in the version of `kind`. What cannot be rewritten keeps nobody from the others.
     fn served(mut self, kind: &Kind) -> Self {
         if !kind.is_stored() {
-            self.entries = self.entries.iter().filter_map(|entry| entry.served(kind).ok()).collect();
+            let served = |entry: &Arc<Entry>| {
+                let log = |error: &Error| tracing::error!(key = ?entry.key, %error, "failed to convert stored object");
+                entry.served(kind).inspect_err(log).ok()
+            };
+            let listed = self.entries.len();
+            self.entries = self.entries.iter().filter_map(served).collect();
+            warn_omitted(listed - self.entries.len());
         }
         self
     }

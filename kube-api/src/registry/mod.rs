@@ -17,6 +17,7 @@ mod objects;
 mod owners;
 mod patch;
 mod read;
+mod readable;
 mod shape;
 mod stream;
 pub(crate) mod subresource;

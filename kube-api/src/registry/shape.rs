@@ -6,6 +6,7 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_schema::budget;
 use kube_api_schema::decode::{Decoded, MediaType, decode};
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::nesting::{PARSER_LIMIT, depth};
 use kube_api_schema::object::{meta, meta_mut, set_meta};
 use kube_api_schema::schema::{CheckError, Fault};
 use kube_api_storage::request::WriteOptions;
@@ -68,7 +69,10 @@ impl Registry {
 impl Proposal {
     /// Takes out what the client says about owners, unless that is `known`.
     pub(super) fn take_given(&mut self, known: &str) -> Result<Option<Owners>> {
-        if let Some(given) = self.given.take().filter(|given| given.get() != known) {
+        // An earlier release stored entries that are too deep to decode, and a client may send them back in another order.
+        let is_too_deep = |text: &str| depth(text.as_bytes()) > PARSER_LIMIT;
+        let is_known = |given: &str| given == known || (is_too_deep(given) && is_too_deep(known));
+        if let Some(given) = self.given.take().filter(|given| !is_known(given.get())) {
             let given = decode(given.get().as_bytes(), MediaType::Json)
                 .map_err(|error| Error::undecodable("", &error))?;
             self.duplicates

@@ -10,6 +10,7 @@ use kube_api_storage::stored::Stored;
 
 use super::commit::Decided;
 use super::inherit::inherit;
+use super::readable::check_proposed;
 use super::shape::{Shaped, address};
 use super::{Form, Proposal, Registry, Subject, Written};
 use crate::policy::admission::{Operation, Shown};
@@ -120,6 +121,7 @@ impl Registry {
                 self.next_owners(subject, part, options, (owners.clone(), given), (&current, &object)).await
             }
         };
+        check_proposed(&object, &managers, Some(stored))?;
         let mut shown = Shown { managers, old_managers: &owners, is_name_generated: false };
         let review = subject.review(Operation::Update, options.dry_run);
         self.admission.admit(&*self.reader, &review, &mut object, Some(&current), &mut shown).await?;

@@ -1,6 +1,7 @@
 //! What a write made.
 
 use bytes::Bytes;
+use kube_api_schema::nesting;
 use kube_api_schema::object;
 use kube_store::Revision;
 use serde_json::Value;
@@ -27,7 +28,7 @@ impl Written {
 
     /// Decodes it.
     pub(crate) fn object(&self) -> Value {
-        serde_json::from_slice(&self.bytes).unwrap_or_default()
+        nesting::parse(&self.bytes).unwrap_or_default()
     }
 
     /// Adds warnings that came up before those that are there.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kube_api_clock::Clock;
 use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::table::{IncludeObject, partial_list, partial_object, row, table};
+use kube_api_schema::nesting;
 use kube_api_storage::body::Body;
 use kube_api_storage::cache::Told;
 use kube_api_storage::encode;
@@ -120,7 +121,7 @@ impl Presenter {
         }
         let (form, live) = ((self.form, self.format), live.filter(|_| !self.beta));
         let mut encode = || {
-            let value: Value = serde_json::from_slice(&entry.bytes()).ok()?;
+            let value = nesting::parse(&entry.bytes()).ok()?;
             form.1.event(change.name(), &self.single(kind, value))
         };
         match live {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
 use kube_api_kinds::table::IncludeObject;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::nesting;
 use kube_api_storage::body::Body;
 use kube_api_storage::encode::Format;
 use kube_api_storage::request::{Form, ListOptions};
@@ -79,7 +80,7 @@ impl Inner {
         if call.accept.form == Form::Object {
             return Ok(answer::json(code, bytes));
         }
-        let object: serde_json::Value = serde_json::from_slice(&bytes).map_err(Error::internal)?;
+        let object = nesting::parse(&bytes).map_err(Error::internal)?;
         let is_status = object["kind"] == "Status" && object["apiVersion"] == "v1";
         Ok(answer::value(
             code,

@@ -31,6 +31,7 @@ mod levels;
 mod limits;
 mod malformed;
 mod mutation;
+mod nesting;
 mod operators;
 mod plugins;
 mod pod_security;

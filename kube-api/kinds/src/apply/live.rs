@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kube_api_schema::error::Result;
+use kube_api_schema::nesting;
 use kube_api_schema::object;
 use kube_store::Revision;
 use serde_json::Value;
@@ -46,7 +47,7 @@ impl Live {
 /// An object with its `managedFields`.
 pub fn with_owners(mut object: Value, owners: &str) -> Value {
     if !owners.is_empty()
-        && let Ok(owners) = serde_json::from_str::<Value>(owners)
+        && let Ok(owners) = nesting::parse(owners.as_bytes())
     {
         object::set_meta(&mut object, "managedFields", owners);
     }

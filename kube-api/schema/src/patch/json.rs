@@ -6,15 +6,13 @@ use serde_json::Value;
 use super::PatchError;
 use super::lenient::{expects_nothing, strict};
 use crate::budget::{self, Cost};
+use crate::nesting::{MAX_DEPTH, value_depth};
 
 /// The most operations one patch may have.
 pub const MAX_OPERATIONS: usize = 10_000;
 
 /// What copies may add up to, and how large the result may be, in bytes: as much as a request may have by default.
 const MAX_BYTES: usize = 3 * 1024 * 1024;
-
-/// How deep the result may be: what is deeper cannot be read again.
-const MAX_DEPTH: usize = 120;
 
 /// How many elements of arrays the operations may push aside together, and bytes of values that they move.
 const MAX_MOVED: usize = 50_000_000;
@@ -23,8 +21,8 @@ const MAX_MOVED: usize = 50_000_000;
 ///
 /// # Errors
 /// [`PatchError::Malformed`] when it is not a list of operations, [`PatchError::TooMany`] above [`MAX_OPERATIONS`],
-/// [`PatchError::Unprocessable`] when an operation fails, when copies or the result are larger than 3 MiB, and when values end up nested
-/// deeper than 120 levels.
+/// [`PatchError::Unprocessable`] when an operation fails, when copies or the result are larger than 3 MiB,
+/// [`PatchError::TooDeep`] when an operation puts a value deeper than 120 levels.
 pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
     let operations: Vec<Value> = crate::decode::plain(patch)
         .and_then(|patch| match patch {
@@ -48,22 +46,16 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
         json_patch::patch_unsafe(&mut result, std::slice::from_ref(operation))
             .map_err(|e| failed(operation, &e))?;
     }
-    match size(&result, 0) {
-        Some(size) if size <= MAX_BYTES => *target = result,
-        Some(size) => {
-            return Err(refused(format_args!("the result has {size} bytes, more than {MAX_BYTES}")));
-        }
-        None => return Err(too_deep()),
+    let size = size(&result);
+    if size > MAX_BYTES {
+        return Err(refused(format_args!("the result has {size} bytes, more than {MAX_BYTES}")));
     }
+    *target = result;
     Ok(())
 }
 
 fn refused(why: impl std::fmt::Display) -> PatchError {
     PatchError::Unprocessable(format!("Unable to complete the patch: {why}"))
-}
-
-fn too_deep() -> PatchError {
-    refused(format_args!("it nests values deeper than {MAX_DEPTH} levels"))
 }
 
 /// What the operations so far have cost.
@@ -77,7 +69,7 @@ impl Work {
     /// Looks at the next operation before it is done. How deep a value comes to lie is not a question for the end: one that is far too deep
     /// takes the whole stack when it is dropped.
     fn add(&mut self, document: &Value, operation: &PatchOperation) -> Result<(), PatchError> {
-        let placed = placed(document, operation).ok_or_else(too_deep)?;
+        let placed = placed(document, operation).ok_or(PatchError::TooDeep)?;
         match operation {
             PatchOperation::Copy(copy) => {
                 self.copied += placed;
@@ -111,7 +103,7 @@ fn placed(document: &Value, operation: &PatchOperation) -> Option<usize> {
         _ => None,
     };
     let depth = operation.path().as_str().matches('/').count();
-    value.map_or(Some(0), |value| size(value, depth))
+    value.map_or(Some(0), |value| (depth + value_depth(value) <= MAX_DEPTH).then(|| size(value)))
 }
 
 /// The elements that make room for one that comes, or close the gap of one that goes.
@@ -131,16 +123,14 @@ fn moves(document: &Value, operation: &PatchOperation) -> usize {
     }
 }
 
-/// About how many bytes a value takes as JSON; `None` when it is too deep.
-fn size(value: &Value, depth: usize) -> Option<usize> {
-    let each = |length: usize, value: &Value| Some(length + 1 + size(value, depth + 1)?);
+/// About how many bytes a value takes as JSON.
+fn size(value: &Value) -> usize {
     match value {
-        _ if depth > MAX_DEPTH => None,
-        Value::Array(items) => items.iter().try_fold(2, each),
-        Value::Object(map) => map.iter().try_fold(2, |sum, (key, value)| each(sum + key.len() + 3, value)),
-        Value::String(text) => Some(text.len() + 2),
-        Value::Number(_) => Some(8),
-        Value::Bool(_) | Value::Null => Some(4),
+        Value::Array(items) => items.iter().fold(2, |sum, item| sum + 1 + size(item)),
+        Value::Object(map) => map.iter().fold(2, |sum, (key, value)| sum + key.len() + 4 + size(value)),
+        Value::String(text) => text.len() + 2,
+        Value::Number(_) => 8,
+        Value::Bool(_) | Value::Null => 4,
     }
 }
 

@@ -32,4 +32,7 @@ pub enum PatchError {
     /// The patch does not fit the object (a failed test, a path that does not exist): 422 Invalid.
     #[error("{0}")]
     Unprocessable(String),
+    /// An operation nests a value too deeply: 400 BadRequest.
+    #[error("Unable to complete the patch: it nests values deeper than {} levels", crate::nesting::MAX_DEPTH)]
+    TooDeep,
 }

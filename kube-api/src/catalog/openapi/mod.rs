@@ -20,6 +20,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_schema::Level;
+use kube_api_schema::nesting;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
@@ -138,7 +139,7 @@ impl OpenApi {
         self.v2_protobuf.get_or_init(|| {
             let Document { bytes, hash } = self.v2();
             // What was written as JSON just now is JSON.
-            let document = serde_json::from_slice(bytes).unwrap_or_default();
+            let document = nesting::parse(bytes).unwrap_or_default();
             let unknown =
                 &mut |name: &str| tracing::debug!(name, "skipping OpenAPI field with no protobuf equivalent");
             Document { bytes: protobuf::encode(&document, unknown).into(), hash: hash.clone() }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kube_api_schema::dated::Dated;
+use kube_api_schema::nesting;
 use kube_api_storage::cache::Entry;
 use serde_json::Value;
 
@@ -98,8 +99,7 @@ impl Object {
     }
 
     fn value(&self, key: &Bytes) -> Option<&Value> {
-        let read =
-            || serde_json::from_slice(&self.text.bytes()).inspect_err(|error| self.name(key, error)).ok();
+        let read = || nesting::parse(&self.text.bytes()).inspect_err(|error| self.name(key, error)).ok();
         self.value.get_or_init(read).as_ref()
     }
 

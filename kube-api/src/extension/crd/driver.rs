@@ -14,6 +14,7 @@ use kube_api_kinds::crd::{GROUP, PLURAL, conditions};
 use kube_api_kinds::kinds::{Kind, Part};
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::nesting;
 use kube_api_schema::object::{is_deleting, meta};
 use kube_api_schema::pointer::Reach;
 use kube_api_storage::cache::{Cache, Entry, Filter, Start, Watcher};
@@ -211,7 +212,7 @@ impl Definitions {
 impl Known {
     /// Reads a definition; rows that would be the same stay.
     fn read(level: Level, entry: &Arc<Entry>, before: Option<Self>) -> Result<Self> {
-        let mut definition: Value = serde_json::from_slice(&entry.bytes()).map_err(Error::internal)?;
+        let mut definition = nesting::parse(&entry.bytes()).map_err(Error::internal)?;
         let basis = basis(&definition);
         let rows = match before {
             Some(before) if before.basis == basis => before.rows,

@@ -108,7 +108,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<Reply, String> {
         if let Some((webhook, body)) = lookup.webhook(&self.target.host).zip(body) {
-            let review = serde_json::from_slice(body).map_err(|error| error.to_string())?;
+            let review = kube_api_schema::nesting::parse(body).map_err(|error| error.to_string())?;
             let answer = webhook.review(self.target.path_or_root(), review).await?;
             return Ok(Reply { status: StatusCode::OK, body: answer.to_string().into(), location: None });
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kube_api_schema::nesting;
 use kube_api_schema::object::meta;
 use kube_api_schema::pointer::Reach;
 use kube_api_storage::cache::{Cache, Sizes};
@@ -126,7 +127,7 @@ impl Storage {
             return Ok(());
         };
         for entry in cache.list(&filter, 0).1 {
-            let Ok(service) = serde_json::from_slice::<Value>(&entry.bytes()) else { continue };
+            let Ok(service) = nesting::parse(&entry.bytes()) else { continue };
             let conditions = service.at("/status/conditions").and_then(Value::as_array);
             let is_gone = |one: &Value| one["type"] == "Available" && one["status"] == "False";
             let gone = conditions.into_iter().flatten().any(is_gone);

@@ -16,6 +16,7 @@ use kube_api_kinds::convert;
 use kube_api_kinds::convert::Converter;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::nesting;
 use kube_api_schema::object;
 use kube_api_schema::selector::{FieldSelector, LabelSelector};
 use kube_store::Revision;
@@ -200,8 +201,7 @@ impl Shared {
         let version = self.kind.api_version();
         let mut converted = Vec::with_capacity(entries.len());
         for some in entries.chunks(TOGETHER) {
-            let decode =
-                |(_, entry): &Changed| serde_json::from_slice(&entry.bytes()).map_err(Error::internal);
+            let decode = |(_, entry): &Changed| nesting::parse(&entry.bytes()).map_err(Error::internal);
             let objects: Vec<Value> = some.iter().map(decode).collect::<Result<_>>()?;
             let objects = convert::all(&*source.converter, objects, &version, &*source.services).await?;
             for ((_, entry), object) in some.iter().zip(&objects) {

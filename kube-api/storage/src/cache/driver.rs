@@ -1,5 +1,6 @@
 //! The cache as its readers see it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ pub(super) struct Shared {
     /// The cache that the objects are made of, if that is not the store.
     pub(super) source: Option<Source>,
     pub(super) state: Mutex<State>,
+    /// The keys whose current value cannot be decoded, and so is not in `state`.
+    pub(super) undecodable: Mutex<BTreeSet<Bytes>>,
     pub(super) progress: Mutex<Option<WatchProgress>>,
     /// 0 until the first list is there.
     pub(super) revision: watch::Sender<Revision>,
@@ -137,6 +140,11 @@ impl Cache {
         (state.revision, entries, rest)
     }
 
+    /// How many stored objects below a prefix cannot be decoded, so that lists omit them.
+    pub fn undecodable(&self, prefix: &[u8]) -> usize {
+        self.0.undecodable.lock().iter().filter(|key| key.starts_with(prefix)).count()
+    }
+
     /// Refuses when the cache has ended, so that what was listed may be nothing although there are objects.
     pub fn goes_on(&self) -> Result<()> {
         self.0.state.lock().goes_on()
@@ -217,6 +225,7 @@ impl Shared {
             store,
             source,
             state: Mutex::new(State::new(is_hollow, config.pack_objects)),
+            undecodable: Mutex::default(),
             progress: Mutex::default(),
             revision: watch::Sender::new(0),
             trouble: watch::Sender::new(None),

@@ -101,6 +101,7 @@ impl Shared {
         if range.revision < stream.revision() {
             stream = self.store.watch(self.watching().from_revision(range.revision + 1)).await?;
         }
+        self.undecodable.lock().clear();
         let entries: Vec<Arc<Entry>> = range.kvs.into_iter().filter_map(|kv| self.entry(kv)).collect();
         // The revision of an empty store is 0 in some stores; the readers' "ready" is 1.
         self.state.lock().reset(range.revision.max(1), entries);
@@ -134,6 +135,7 @@ impl Shared {
     fn take(&self, response: WatchResponse, due: &mut bool) -> Result<()> {
         let mut state = self.state.lock();
         for event in response.events {
+            self.undecodable.lock().remove(&event.kv.key);
             let change = match self.is_hollow {
                 true => Change::told_by(event, response.revision, |kv| self.entry(kv))?,
                 false => {
@@ -155,6 +157,10 @@ impl Shared {
 
     fn entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Arc<Entry>> {
         let entry = Entry::new(&self.kind, key.clone(), value, mod_revision).map(Arc::new);
-        entry.inspect_err(|error| tracing::error!(?key, %error, "failed to decode stored object")).ok()
+        if let Err(error) = &entry {
+            tracing::error!(?key, %error, "failed to decode stored object");
+            self.undecodable.lock().insert(key);
+        }
+        entry.ok()
     }
 }

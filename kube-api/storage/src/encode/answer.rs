@@ -2,7 +2,7 @@
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
-use serde_json::Value;
+use kube_api_schema::nesting;
 
 use super::Format;
 use crate::body::Body;
@@ -19,8 +19,8 @@ pub fn answer(format: Format, response: Response<Body>) -> Response<Body> {
         Err(stream) => return Response::from_parts(parts, stream),
     };
     let value = match pieces.as_slice() {
-        [whole] => serde_json::from_slice::<Value>(whole),
-        pieces => serde_json::from_slice(&pieces.concat()),
+        [whole] => nesting::parse(whole),
+        pieces => nesting::parse(&pieces.concat()),
     };
     let Some(encoded) = value.ok().and_then(|value| format.encode(&value)) else {
         return Response::from_parts(parts, Body::chunks(pieces));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kube_api_schema::nesting;
 use kube_api_schema::pieces::List;
 use kube_api_schema::protobuf;
 use serde_json::{Map, Value};
@@ -58,7 +59,7 @@ pub async fn list(
 
 /// What is in the cache was read as JSON before.
 fn read(entry: &Entry) -> Option<Value> {
-    serde_json::from_slice(&entry.bytes()).ok()
+    nesting::parse(&entry.bytes()).ok()
 }
 
 async fn protobuf_list(

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::Level;
+use kube_api_schema::nesting;
 use kube_api_schema::object::text;
 use kube_api_schema::{object, protobuf};
 use kube_store::{Compare, CompareTarget, Error, KeyRange, KeyValue, PutRequest, Result, Revision};
 use parking_lot::Mutex;
-use serde_json::Value;
 
 use super::keys::{is_built_in, is_object};
 use super::{Translation, crd};
@@ -51,7 +51,7 @@ pub(crate) fn decode(level: Level, found: &KeyValue) -> Result<Option<(Bytes, Op
         return Ok(None);
     }
     let (mut object, mut unknown) = match found.value.first() {
-        Some(b'{') => (serde_json::from_slice(&found.value).map_err(|error| error.to_string())?, None),
+        Some(b'{') => (nesting::parse(&found.value).map_err(|error| error.to_string())?, None),
         _ => (protobuf::decode_as(&found.value, alias)?, protobuf::unknown_field(level, &found.value, alias)),
     };
     crd::to_v1(&mut object);
@@ -104,8 +104,7 @@ impl Translation for Values {
             );
             return Err(Error::Corrupt { what });
         }
-        let object =
-            is_built_in(&put.key).then(|| serde_json::from_slice::<Value>(&put.value).ok()).flatten();
+        let object = is_built_in(&put.key).then(|| nesting::parse(&put.value).ok()).flatten();
         // Upstream reads JSON too, should a kind have no message.
         if let Some(message) = object.as_ref().and_then(protobuf::encode) {
             put.value = message.into();

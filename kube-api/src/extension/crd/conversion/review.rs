@@ -1,6 +1,7 @@
 //! `ConversionReview`s: what a webhook is asked, and what it may answer.
 
 use http::StatusCode;
+use kube_api_schema::nesting;
 use kube_api_schema::object::{clear_meta, text};
 use serde_json::{Value, json};
 
@@ -34,7 +35,7 @@ pub(super) fn refusal(status: StatusCode) -> Option<String> {
 
 /// Reads an answer, or says in upstream's words why there is none.
 pub(super) fn answer(review: &str, uid: &str, body: &[u8]) -> Result<Vec<Value>, String> {
-    let mut answer: Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
+    let mut answer = nesting::parse(body).map_err(|error| error.to_string())?;
     let (version, kind) = (text(&answer, "/apiVersion"), text(&answer, "/kind"));
     if review == "v1" && (version != "apiextensions.k8s.io/v1" || kind != "ConversionReview") {
         let expected = format!("{GROUP}/v1, Kind=ConversionReview");

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_kinds::notes;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::patch::json_patch;
+use kube_api_schema::patch::{PatchError, json_patch};
 use serde_json::{Value, json};
 
 use super::super::matching::{Matched, Write};
@@ -109,7 +109,12 @@ async fn one(hook: &Hook, matched: &Matched, write: &Write<'_>, place: usize) ->
         return Ok(None);
     }
     let mut after = before.clone();
-    json_patch(&mut after, &answer.patch).map_err(Error::internal)?;
+    json_patch(&mut after, &answer.patch).map_err(|error| match error {
+        PatchError::TooDeep => {
+            Error::bad_request(format!("the patch of a mutating webhook was refused: {error}"))
+        }
+        other => Error::internal(other),
+    })?;
     if after == before {
         return Ok(None);
     }

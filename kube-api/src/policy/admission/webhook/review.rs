@@ -1,6 +1,7 @@
 //! `AdmissionReview`s: what a webhook is asked, and what it may answer.
 
 use kube_api_compat::base64;
+use kube_api_schema::nesting;
 use serde_json::{Value, json};
 
 /// What a webhook answers.
@@ -25,7 +26,7 @@ pub(super) fn question(version: &str, uid: &str, mut request: Value, object: Val
 
 /// Reads an answer, or says in upstream's words why it is none.
 pub(super) fn answer(version: &str, uid: &str, mutating: bool, body: &[u8]) -> Result<Answer, String> {
-    let review: Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
+    let review = nesting::parse(body).map_err(|error| error.to_string())?;
     let response = review.get("response").filter(|response| response.is_object());
     let response = response.ok_or("webhook response was absent")?;
     let text =

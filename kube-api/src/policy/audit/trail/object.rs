@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use kube_api_schema::decode::{MediaType, decode};
+use kube_api_schema::nesting;
 use kube_api_schema::object::meta_mut;
 use kube_api_storage::body::HEAVY;
 use serde::Deserialize;
@@ -35,10 +36,14 @@ fn value(body: &[u8], media: MediaType) -> Option<Value> {
     decode(body, media).ok().map(|decoded| decoded.value)
 }
 
-/// A body as a value, if it is one.
+/// A response body as a value, if it is one. It may be nested deeper than a request.
 pub(super) async fn decoded(headers: &HeaderMap, body: &Bytes) -> Option<Value> {
     let media = media(headers)?;
-    reading(body, move |body| value(body, media)).await
+    reading(body, move |body| match media {
+        MediaType::Json if nesting::depth(body) > nesting::PARSER_LIMIT => nesting::parse(body).ok(),
+        _ => value(body, media),
+    })
+    .await
 }
 
 /// A value without who owns its fields, if that is not wanted.

@@ -1,0 +1,44 @@
+//! Refuses a write whose result clients could not decode.
+//!
+//! An object that is stored already keeps what it has, so that its finalizers can be removed.
+
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::nesting::{MAX_DEPTH, depth, value_depth};
+use kube_api_storage::stored::Stored;
+use serde_json::Value;
+
+/// `serde_json` takes an object that begins with this key for its own encoding of a `RawValue`.
+const RESERVED_KEY: &str = "\"$serde_json::private::RawValue\":";
+/// The object and its metadata enclose `managedFields`.
+const ABOVE_MANAGED_FIELDS: usize = 2;
+
+/// Checks an object before admission, so that no webhook is sent a review that it cannot decode.
+pub(super) fn check_proposed(object: &Value, managed_fields: &str, stored: Option<&Stored>) -> Result<()> {
+    check_depth(value_depth(object).max(ABOVE_MANAGED_FIELDS + depth(managed_fields.as_bytes())), stored)
+}
+
+/// Checks the final encoding, after defaults, mutation and conversion.
+pub(super) fn check_encoded(json: &[u8], stored: Option<&Stored>) -> Result<()> {
+    if has_reserved_key(json) && !stored.is_some_and(|stored| has_reserved_key(&stored.bytes)) {
+        let key = RESERVED_KEY.trim_end_matches(':');
+        return Err(Error::bad_request(format!("the object has the reserved key {key}")));
+    }
+    check_depth(depth(json), stored)
+}
+
+fn check_depth(levels: usize, stored: Option<&Stored>) -> Result<()> {
+    let mut versions = stored.into_iter().flat_map(|stored| stored.converted.iter().chain([&stored.bytes]));
+    if levels <= MAX_DEPTH || versions.any(|json| levels <= depth(json)) {
+        return Ok(());
+    }
+    Err(Error::bad_request(format!(
+        "the object is nested too deeply: {levels} levels, and at most {MAX_DEPTH} are allowed \
+         (metadata.managedFields records a field 5 levels deeper than it is)"
+    )))
+}
+
+fn has_reserved_key(json: &[u8]) -> bool {
+    let follows_brace =
+        |text: &str| text.match_indices(RESERVED_KEY).any(|(at, _)| text[..at].ends_with('{'));
+    std::str::from_utf8(json).is_ok_and(|text| text.contains(RESERVED_KEY) && follows_brace(text))
+}

@@ -1,0 +1,237 @@
+//! Deeply nested objects: a write accepts only what every client can read, and deeper objects in the store stay usable.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Method, Request};
+use http_body_util::{BodyExt, Full};
+use kube_api::Config;
+use kube_api_schema::nesting::parse;
+use kube_store::{MemoryStore, StoreExt};
+use serde_json::{Value, json};
+
+use crate::custom::DEFINITIONS;
+use crate::hooks::{Hooks, patched};
+use crate::raw::{Admin, Answer, admin, collect};
+use crate::webhooks::register;
+
+const TREES: &str = "/apis/example.com/v1/namespaces/default/trees";
+const TREES_V2: &str = "/apis/example.com/v2/namespaces/default/trees";
+/// The deepest object whose `managedFields` fit.
+const DEEPEST: usize = 115;
+const VIEWS: [&str; 3] = [
+    "application/json",
+    "application/json;as=Table;v=v1;g=meta.k8s.io",
+    "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io,\
+     application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io",
+];
+
+fn nested(levels: usize, key: &str, leaf: Value) -> Value {
+    (0..levels).fold(leaf, |inner, _| Value::from_iter([(key, inner)]))
+}
+
+/// An object of this many levels.
+fn tree(name: &str, levels: usize) -> Value {
+    let spec = nested(levels - 1, "a", json!(1));
+    json!({"apiVersion": "example.com/v1", "kind": "Tree", "metadata": {"name": name}, "spec": spec})
+}
+
+async fn define(admin: &Admin, conversion: Value) {
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let versions = ["v1", "v2"].map(|name| {
+        json!({"name": name, "served": true, "storage": name == "v1", "schema": schema, "subresources": {"status": {}}})
+    });
+    let names = json!({"plural": "trees", "kind": "Tree"});
+    let spec = json!({"group": "example.com", "scope": "Namespaced", "names": names, "versions": versions, "conversion": conversion});
+    admin.post(DEFINITIONS, json!({"metadata": {"name": "trees.example.com"}, "spec": spec})).await.ok();
+}
+
+fn with_cbor() -> Config {
+    Config { cbor: true, ..Config::default() }
+}
+
+async fn with_trees(admin: Admin) -> Admin {
+    define(&admin, json!({"strategy": "None"})).await;
+    admin
+}
+
+/// A server whose store has the deepest object that an earlier release accepted, with a finalizer.
+async fn with_stored_tree() -> Admin {
+    let fields = json!({"f:spec": nested(126, "f:a", json!({}))});
+    let entry = json!({"apiVersion": "example.com/v1", "fieldsType": "FieldsV1", "fieldsV1": fields, "manager": "m", "operation": "Update"});
+    let mut old = tree("old", 127);
+    old["metadata"] = json!({"name": "old", "namespace": "default", "uid": "1", "generation": 1,
+        "finalizers": ["example.com/wait"], "managedFields": [entry]});
+    let store = Arc::new(MemoryStore::new());
+    let encoded = kube_api_schema::object::encode(&old).unwrap();
+    store.put("/registry/example.com/trees/default/old", encoded).await.unwrap();
+    with_trees(Admin::over(store, with_cbor()).await).await
+}
+
+fn accepting(target: &str, accept: &str) -> Request<Full<bytes::Bytes>> {
+    Request::get(target).header("accept", accept).body(Full::default()).unwrap()
+}
+
+/// The answers to a get, a list and a watch of one object, in every view.
+async fn reads(admin: &Admin, collection: &str, name: &str) -> Vec<Vec<u8>> {
+    let mut answers = Vec::new();
+    for accept in VIEWS {
+        for target in [format!("{collection}/{name}"), collection.to_owned()] {
+            let answer = collect(admin.send(accepting(&target, accept)).await).await;
+            assert_eq!(answer.code, 200, "{target} as {accept}: {answer:?}");
+            answers.push(answer.bytes.to_vec());
+        }
+        let mut events = admin.send(accepting(&format!("{collection}?watch=true"), accept)).await.into_body();
+        let mut line = Vec::new();
+        while !line.ends_with(b"\n") {
+            let frame = tokio::time::timeout(Duration::from_secs(60), events.frame()).await.unwrap();
+            line.extend(frame.unwrap().unwrap().into_data().unwrap());
+        }
+        answers.push(line);
+    }
+    let names_it =
+        |answer: &Vec<u8>| String::from_utf8_lossy(answer).contains(&format!("\"name\":\"{name}\""));
+    assert!(answers.iter().all(names_it));
+    answers
+}
+
+#[track_caller]
+fn assert_too_deep(answer: &Answer) {
+    let (code, _, message) = answer.status();
+    assert!(code == 400 && message.contains("deep") && message.contains("120"), "{code} {message}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn deepest_accepted_object_is_readable_with_serde_json() {
+    let admin = with_trees(admin().await).await;
+    admin.post(TREES, tree("deep", DEEPEST)).await.ok();
+    for answer in reads(&admin, TREES, "deep").await {
+        let audited = [br#"{"items":[{"responseObject":"#, &answer[..], b"}]}"].concat();
+        serde_json::from_slice::<Value>(&audited).unwrap();
+    }
+    admin.delete(&format!("{TREES}/deep")).await.ok();
+}
+
+#[tokio::test(start_paused = true)]
+async fn deeper_object_is_refused_by_every_verb_and_format() {
+    let admin = with_trees(Admin::with(with_cbor()).await).await;
+    let version = admin.post(TREES, tree("t", 2)).await.ok()["metadata"]["resourceVersion"].clone();
+    let (one, status) = (format!("{TREES}/t?fieldManager=m"), format!("{TREES}/t/status"));
+    for levels in [DEEPEST + 1, 122, 125] {
+        let (new, mut changed) = (tree("new", levels), tree("t", levels));
+        changed["metadata"]["resourceVersion"] = version.clone();
+        let mut cbor = Vec::new();
+        ciborium::into_writer(&new, &mut cbor).unwrap();
+        let text = |value: &Value| value.to_string().into_bytes();
+        let operations = json!([{"op": "replace", "path": "/spec", "value": new["spec"]}]);
+        for (method, target, content_type, body) in [
+            (Method::POST, TREES, "json", text(&new)),
+            (Method::POST, &format!("{TREES}?dryRun=All"), "yaml", text(&new)),
+            (Method::POST, TREES, "cbor", cbor),
+            (Method::PUT, &one, "json", text(&changed)),
+            (Method::PATCH, &one, "merge-patch+json", text(&changed)),
+            (Method::PATCH, &one, "json-patch+json", text(&operations)),
+            (Method::PATCH, &format!("{one}&force=true"), "apply-patch+yaml", text(&changed)),
+            (Method::PATCH, &format!("{TREES}/new?fieldManager=m"), "apply-patch+yaml", text(&new)),
+            (Method::PATCH, &status, "merge-patch+json", text(&json!({"status": new["spec"]}))),
+        ] {
+            assert_too_deep(&admin.call(method, target, &format!("application/{content_type}"), body).await);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deep_managed_fields_and_reserved_keys_are_refused() {
+    let admin = with_trees(admin().await).await;
+    let maps = "/api/v1/namespaces/default/configmaps";
+    let mut map = admin.post(maps, json!({"metadata": {"name": "m"}, "data": {"a": "b"}})).await.ok();
+    map["metadata"]["managedFields"][0]["fieldsV1"] = nested(120, "f:a", json!({}));
+    assert_too_deep(&admin.put(&format!("{maps}/m"), map).await);
+
+    let mut reserved = tree("t", 2);
+    reserved["spec"] = json!({"$serde_json::private::RawValue": 1});
+    let (code, _, message) = admin.post(TREES, reserved).await.status();
+    assert!(code == 400 && message.contains("reserved key"), "{code} {message}");
+}
+
+#[tokio::test]
+async fn webhooks_cannot_nest_an_object_too_deeply() {
+    let hooks = Hooks::start(|path, request| match path {
+        "mutate" => {
+            let levels = if request["object"]["metadata"]["name"] == "mutated" { 121 } else { 1 };
+            Some(patched(&json!([{"op": "add", "path": "/more", "value": nested(levels, "a", json!(1))}])))
+        }
+        _ => {
+            let mut object = request["objects"][0].clone();
+            object["apiVersion"] = request["desiredAPIVersion"].clone();
+            object["more"] = nested(126, "a", json!(1));
+            Some(json!({"convertedObjects": [object], "result": {"status": "Success"}}))
+        }
+    })
+    .await;
+    let admin = admin().await;
+    let client = &hooks.webhook("convert", json!({}))["clientConfig"];
+    let webhook = json!({"clientConfig": client, "conversionReviewVersions": ["v1"]});
+    define(&admin, json!({"strategy": "Webhook", "webhook": webhook})).await;
+    assert_too_deep(&admin.post(TREES_V2, json!({"metadata": {"name": "converted"}})).await);
+
+    let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["configmaps", "trees"], "operations": ["CREATE"]});
+    register(&admin, "Mutating", vec![hooks.webhook("mutate", json!({"rules": [rule]}))]).await;
+    assert_too_deep(&admin.post(TREES, tree("mutated", 2)).await);
+    admin.post(TREES, tree("deepest", DEEPEST)).await.ok();
+    let calls = hooks.count("mutate");
+    assert_too_deep(&admin.post(TREES, tree("deeper", 125)).await);
+    assert_eq!(hooks.count("mutate"), calls);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_deep_object_is_served_in_every_version_and_format() {
+    let admin = with_stored_tree().await;
+    for collection in [TREES, TREES_V2] {
+        let answers = reads(&admin, collection, "old").await;
+        assert_eq!(parse(&answers[0]).unwrap()["spec"], tree("old", 127)["spec"]);
+    }
+    for accept in ["application/yaml", "application/cbor"] {
+        for target in [TREES, &format!("{TREES}/old")] {
+            let answer = collect(admin.send(accepting(target, accept)).await).await;
+            assert_eq!(answer.headers["content-type"], accept);
+            assert!(String::from_utf8_lossy(&answer.bytes).contains("example.com/wait"), "{target} {accept}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_deep_object_can_be_finalized_by_every_verb() {
+    let target = format!("{TREES}/old");
+    for verb in ["merge-patch", "json-patch", "update"] {
+        let admin = with_stored_tree().await;
+        let labelled = admin.patch(&target, "merge-patch", json!({"metadata": {"labels": {"a": "b"}}})).await;
+        assert_eq!(labelled.code, 200);
+        let mut deleting = parse(&admin.delete(&target).await.bytes).unwrap();
+        deleting["metadata"]["finalizers"] = json!([]);
+        deleting["metadata"]["managedFields"].as_array_mut().unwrap().reverse();
+        let answer = match verb {
+            "merge-patch" => admin.patch(&target, verb, json!({"metadata": {"finalizers": null}})).await,
+            "json-patch" => {
+                admin.patch(&target, verb, json!([{"op": "remove", "path": "/metadata/finalizers"}])).await
+            }
+            _ => admin.put(&target, deleting).await,
+        };
+        assert_eq!((answer.code, admin.get(&target).await.code), (200, 404), "{verb}: {answer:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn list_warns_of_undecodable_objects() {
+    let store = Arc::new(MemoryStore::new());
+    store.put("/registry/core/configmaps/default/broken", "{\"kind\":").await.unwrap();
+    let admin = Admin::over(store, Config::default()).await;
+    let warning = async |namespace: &str| {
+        let answer = admin.get(&format!("/api/v1/namespaces/{namespace}/configmaps")).await;
+        answer.headers.get("warning").map(|text| text.to_str().unwrap().to_owned())
+    };
+    assert!(warning("default").await.unwrap().contains("omits 1 stored object"));
+    assert_eq!(warning("kube-public").await, None);
+    admin.delete("/api/v1/namespaces/default/configmaps/broken").await.ok();
+    assert_eq!(warning("default").await, None);
+}
