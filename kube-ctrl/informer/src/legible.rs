@@ -1,7 +1,10 @@
 //! What makes sense in an object that does not.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::Key;
@@ -44,12 +47,15 @@ pub(crate) fn metadata(text: &str) -> ObjectMeta {
 }
 
 fn part<T: DeserializeOwned + Default>(text: &str, field: &str) -> T {
-    let mut object: Map<String, Value> = serde_json::from_str(text).unwrap_or_default();
-    let Some(Value::Object(fields)) = object.remove(field) else { return T::default() };
+    // Raw values have no depth limit, so that one field that is nested too deeply does not hide the others.
+    let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).unwrap_or_default();
+    let Some(part) = members(text).remove(field) else { return T::default() };
+    let parse = |(name, value): (String, &RawValue)| Some((name, serde_json::from_str(value.get()).ok()?));
     let reads = |field: &(String, Value)| {
         serde_json::from_value::<T>(Value::Object(Map::from_iter([field.clone()]))).is_ok()
     };
-    let legible: Map<String, Value> = fields.into_iter().filter(reads).collect();
+    let legible: Map<String, Value> =
+        members(part.get()).into_iter().filter_map(parse).filter(reads).collect();
     serde_json::from_value(Value::Object(legible)).unwrap_or_default()
 }
 

@@ -2,10 +2,9 @@
 
 use super::graph::Graph;
 use super::node::{FOREGROUND, Node, ORPHAN};
-use crate::runner::Informers;
+use crate::runner::{Informers, metadata};
 use crate::{Error, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::{Api, DynamicObject};
 use std::collections::HashMap;
 
 /// A key with this prefix stands for all dependents of the uid behind it, which is gone.
@@ -144,13 +143,12 @@ async fn ask(graph: &Graph, informers: &Informers, object: &Node, owner: &OwnerR
     let Some(resource) = graph.resource(&owner.api_version, &owner.kind) else {
         return Err(Error::Pending(format!("no resource for {} {}", owner.api_version, owner.kind)));
     };
-    let client = informers.client();
-    let api: Api<DynamicObject> = match (resource.namespaced, object.namespace()) {
+    let namespace = match (resource.namespaced, object.namespace()) {
         (true, "") => return Ok(Owner::Nowhere),
-        (true, namespace) => Api::namespaced_with(client, namespace, &resource.resource),
-        (false, _) => Api::all_with(client, &resource.resource),
+        (true, namespace) => Some(namespace),
+        (false, _) => None,
     };
-    Ok(match api.get_metadata_opt(&owner.name).await? {
+    Ok(match metadata::get(&informers.client(), &resource.resource, namespace, &owner.name).await? {
         Some(found) if found.metadata.uid.as_deref() == Some(owner.uid.as_str()) => {
             let foreground = found.metadata.finalizers.iter().flatten().any(|name| name == FOREGROUND);
             if found.metadata.deletion_timestamp.is_some() && foreground {

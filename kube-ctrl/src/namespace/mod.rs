@@ -4,14 +4,14 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
+use crate::Result;
 use crate::discovery::Discovered;
 use crate::pods::Pod;
-use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
-use crate::{Error, Result};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring, metadata};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{Api, DynamicObject, ListParams};
+use kube::api::ListParams;
 use std::sync::Arc;
 
 /// How many objects of a resource are looked at to see whether its deletion has begun.
@@ -58,12 +58,11 @@ impl NamespaceController {
     }
 
     async fn content(&self, namespace: &str, resource: Discovered) -> Result<Content> {
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(self.informers.client(), namespace, &resource.resource);
+        let client = self.informers.client();
         let (mut items, mut unlisted) = (Vec::new(), 0);
         let mut params = ListParams::default().limit(GLANCE);
         loop {
-            let page = match api.list_metadata(&params).await.map_err(Error::from) {
+            let page = match metadata::list(&client, &resource.resource, Some(namespace), &params).await {
                 Ok(page) => page,
                 // The resource itself went away, for example with its definition.
                 Err(error) if error.is_not_found() => break,

@@ -7,12 +7,15 @@ use crate::{Error, Result};
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::Resource;
 use kube::api::DynamicObject;
-use kube_ctrl_informer::{Source, decode, seed_for};
+use kube_ctrl_informer::{Sieve, Source, seed_for};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+/// Drops `managedFields`, which may be nested too deeply to decode. An object that is not decoded would not be counted.
+const COUNTED: Sieve = Sieve::Within(&[("metadata", Sieve::Within(&[("managedFields", Sieve::Nothing)]))]);
 
 #[derive(Debug)]
 pub(super) struct Others {
@@ -78,7 +81,7 @@ impl Others {
         }
         let (following, shutdown) = (informer.clone(), self.shutdown.clone());
         self.tasks.spawn(async move {
-            shutdown.run_until_cancelled(following.follow(source, decode::<DynamicObject>)).await;
+            shutdown.run_until_cancelled(following.follow_text(source, |text| COUNTED.decode(text))).await;
         });
         informer
     }

@@ -22,6 +22,7 @@ mod informers;
 mod lean;
 mod load;
 mod look;
+pub(crate) mod metadata;
 mod object;
 mod queue;
 mod reconcile;

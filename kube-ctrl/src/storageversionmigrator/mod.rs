@@ -9,11 +9,11 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring, metadata};
 use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{Api, ApiResource, DynamicObject, ListParams, ObjectList, PartialObjectMeta};
+use kube::api::{Api, ApiResource, ListParams, ObjectList, PartialObjectMeta};
 use kube::core::TypeMeta;
 use migration::{Beta, Migration};
 use parking_lot::Mutex;
@@ -103,8 +103,7 @@ impl Migrator {
     async fn page(&self, migration: &Migration, resource: &ApiResource) -> Result<Page> {
         let continue_token = self.places.lock().get(&migration.metadata.uid).cloned();
         let params = ListParams { continue_token, limit: Some(PAGE), ..ListParams::default() };
-        let objects: Api<DynamicObject> = Api::all_with(self.informers.client(), resource);
-        let page = objects.list_metadata(&params).await.map_err(Error::from);
+        let page = metadata::list(&self.informers.client(), resource, None, &params).await;
         // For a token that is too old a server may offer one that goes on in a newer list.
         if let Err(Error::Rejected(status)) = &page {
             self.go_on(migration, status.metadata.as_ref().and_then(|list| list.continue_.as_deref()));

@@ -17,6 +17,7 @@ mod idle;
 mod jobs;
 mod migration;
 mod namespaces;
+mod nesting;
 mod nodes;
 mod outside;
 mod quota;

@@ -1,0 +1,72 @@
+//! Objects that an earlier release stored, whose `managedFields` are nested deeper than `serde_json` reads.
+
+use super::cluster::{Cluster, Server, Stored, from};
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace, ResourceQuota};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{Api, DeleteParams, PostParams};
+use serde_json::{Value, json};
+
+const NAMESPACE: &str = "deep";
+
+fn tree(name: &str, owners: Value) -> Stored {
+    let nested = |key: &str, leaf| (0..126).fold(leaf, |inner, _| Value::from_iter([(key, inner)]));
+    let fields = json!({"f:spec": nested("f:a", json!({}))});
+    let entry = json!({"apiVersion": "example.com/v1", "fieldsType": "FieldsV1", "fieldsV1": fields, "manager": "m", "operation": "Update"});
+    let metadata = json!({"name": name, "namespace": NAMESPACE, "uid": name, "generation": 1, "ownerReferences": owners, "managedFields": [entry]});
+    let object = json!({"apiVersion": "example.com/v1", "kind": "Tree", "metadata": metadata, "spec": nested("a", json!(1))});
+    Stored { group: "example.com", plural: "trees", object }
+}
+
+async fn start(stored: Vec<Stored>) -> Cluster {
+    let cluster = Cluster::start_over(Server::Real, stored, &["*"]).await;
+    cluster.namespace(NAMESPACE).await;
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": schema}]);
+    let spec = json!({"group": "example.com", "scope": "Namespaced", "names": {"plural": "trees", "kind": "Tree"}, "versions": versions});
+    let definition = from(json!({"metadata": {"name": "trees.example.com"}, "spec": spec}));
+    let definitions = Api::<CustomResourceDefinition>::all(cluster.client.clone());
+    definitions.create(&PostParams::default(), &definition).await.unwrap();
+    cluster
+}
+
+async fn is_gone(cluster: &Cluster, name: &str) -> bool {
+    let request = http::Request::get(format!("/apis/example.com/v1/namespaces/{NAMESPACE}/trees/{name}"));
+    let answer = cluster.client.request_text(request.body(Vec::new()).unwrap()).await;
+    matches!(answer, Err(kube::Error::Api(status)) if status.code == 404)
+}
+
+#[tokio::test(start_paused = true)]
+async fn namespace_with_deep_object_terminates() {
+    let cluster = start(vec![tree("old", json!([]))]).await;
+    let namespaces = Api::<Namespace>::all(cluster.client.clone());
+    namespaces.delete(NAMESPACE, &DeleteParams::default()).await.unwrap();
+    cluster
+        .until("the namespace is gone", || async { namespaces.get_opt(NAMESPACE).await.unwrap().is_none() })
+        .await;
+    assert!(is_gone(&cluster, "old").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn garbage_collector_handles_deep_owners_and_dependents() {
+    let owned_by = |name: &str| json!([{"apiVersion": "example.com/v1", "kind": "Tree", "name": name, "uid": "earlier"}]);
+    let cluster = start(vec![tree("successor", json!([])), tree("dependent", owned_by("successor"))]).await;
+    let maps = Api::<ConfigMap>::namespaced(cluster.client.clone(), NAMESPACE);
+    let map = from(json!({"metadata": {"name": "dependent", "ownerReferences": owned_by("successor")}}));
+    maps.create(&PostParams::default(), &map).await.unwrap();
+    cluster.until("the Tree is collected", || is_gone(&cluster, "dependent")).await;
+    cluster
+        .until("the ConfigMap is collected", || async { maps.get_opt("dependent").await.unwrap().is_none() })
+        .await;
+    assert!(!is_gone(&cluster, "successor").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn quota_counts_deep_objects() {
+    const COUNT: &str = "count/trees.example.com";
+    let cluster = start(vec![tree("old", json!([]))]).await;
+    let quotas = Api::<ResourceQuota>::namespaced(cluster.client.clone(), NAMESPACE);
+    let quota = from(json!({"metadata": {"name": "q"}, "spec": {"hard": {COUNT: "5"}}}));
+    quotas.create(&PostParams::default(), &quota).await.unwrap();
+    let is_counted = || async { json!(quotas.get("q").await.unwrap())["status"]["used"][COUNT] == "1" };
+    cluster.until("the Tree is counted", is_counted).await;
+}
