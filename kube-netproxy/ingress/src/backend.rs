@@ -101,5 +101,7 @@ fn addresses<'a>(
     let numbers: Vec<u16> = same.filter_map(|port| u16::try_from(port.port?).ok()).collect();
     let ips = slice.endpoints.items().iter().filter(move |endpoint| usable(endpoint));
     let ips = ips.filter_map(|endpoint| endpoint.addresses.first()?.parse::<IpAddr>().ok());
+    // The API server refuses loopback and link-local endpoints, but not in the guise of a name or of a mapped address.
+    let ips = ips.filter(|ip| slice.address_type != "FQDN" && *ip == ip.to_canonical());
     ips.flat_map(move |ip| numbers.clone().into_iter().map(move |number| SocketAddr::new(ip, number)))
 }

@@ -14,6 +14,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::Error;
 use crate::gateway::names;
+use crate::ownership::Owners;
 use crate::routes::host_name;
 
 /// A TLS certificate chain and its private key, in PEM.
@@ -50,12 +51,19 @@ pub(crate) fn certified(cert: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, Er
 /// Certificates by host.
 pub(crate) type Hosts = HashMap<String, Arc<CertifiedKey>>;
 
+/// The certificates of one socket.
+#[derive(Debug)]
+pub(crate) enum Selection {
+    /// The socket that all share, where each host has its owner's certificate.
+    Shared(Arc<Owners>),
+    /// A socket of one Gateway, with the certificates of its listeners.
+    Gateway(Hosts),
+}
+
 /// Which certificate a name gets. Replaced as a whole while connections are made.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
-    hosts: RwLock<Arc<Hosts>>,
-    /// Of Gateways' listeners.
-    listeners: RwLock<Arc<Hosts>>,
+    selection: RwLock<Option<Selection>>,
     fallback: Option<Arc<CertifiedKey>>,
     /// Asked in the place of `fallback`.
     pub(crate) default: RwLock<Option<Arc<dyn ResolvesServerCert>>>,
@@ -66,10 +74,8 @@ impl Certificates {
         Self { fallback, ..Self::default() }
     }
 
-    /// For the hosts of Ingresses, and for those of Gateways' listeners.
-    pub(crate) fn replace(&self, hosts: Hosts, listeners: Hosts) {
-        *self.hosts.write() = Arc::new(hosts);
-        *self.listeners.write() = Arc::new(listeners);
+    pub(crate) fn replace(&self, selection: Selection) {
+        *self.selection.write() = Some(selection);
     }
 
     /// Ends TLS with these.
@@ -83,13 +89,11 @@ impl Certificates {
     }
 
     fn find(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
-        let hosts = self.hosts.read().clone();
-        let listeners = self.listeners.read().clone();
-        let name = host_name(name.unwrap_or_default());
-        let wildcard = || hosts.get(&format!("*.{}", name.split_once('.')?.1));
-        let named = listeners.get(name.as_ref()).filter(|_| !name.is_empty());
-        let named = named.or_else(|| hosts.get(name.as_ref())).or_else(wildcard);
-        let named = named.or_else(|| names(&name).find_map(|name| listeners.get(name)));
+        let (name, selection) = (host_name(name.unwrap_or_default()), self.selection.read());
+        let named = selection.as_ref().and_then(|selection| match selection {
+            Selection::Shared(owners) => owners.certificate(&name),
+            Selection::Gateway(hosts) => names(&name).find_map(|name| hosts.get(name)),
+        });
         named.cloned().or_else(|| self.fallback.clone().filter(|_| self.default.read().is_none()))
     }
 }

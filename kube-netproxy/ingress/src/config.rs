@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use ipnet::IpNet;
+
 use crate::Identity;
 
 /// Settings of an [`IngressProxy`](crate::IngressProxy).
@@ -30,6 +32,14 @@ pub struct Config {
     /// Whether the proxy's sockets at [`Config::gateway_endpoint`] are published in the EndpointSlice
     /// `kube-system/cluster-ingress`, so that `kube-netproxy` treats them as a pod in network policies. Default: false.
     pub announce: bool,
+    /// Whether `auth-url` and hand-written EndpointSlices reach the pods of another namespace only if their
+    /// NetworkPolicies admit the requesting namespace or the proxy. Set it if the proxy runs in a node's network, which
+    /// policies do not restrict. The client then also needs permission to read NetworkPolicies and namespaces. Default:
+    /// false.
+    pub network_policies: bool,
+    /// The pod and Service CIDRs. In these `auth-url` reaches only Services with a selector, and their pods. Default:
+    /// none.
+    pub cluster_networks: Vec<IpNet>,
     /// The proxy's external addresses, published in the status of each Ingress and Gateway. Default: none, nothing is
     /// published.
     pub addresses: Vec<IpAddr>,
@@ -65,6 +75,8 @@ impl Default for Config {
             gateway_ports: None,
             secrets_by_name: false,
             announce: false,
+            network_policies: false,
+            cluster_networks: Vec::new(),
             addresses: Vec::new(),
             fallback: None,
             connections: 4096,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::certificates::{Certificates, Hosts};
+use crate::certificates::{Certificates, Hosts, Selection};
 use crate::gateway::{Door, Front, Ports};
 use crate::listen::Server;
 use crate::upstream::BoxError;
@@ -110,7 +110,7 @@ impl Doors {
         let (namespace, name) = ANNOUNCED;
         let is_there =
             |slice: &Arc<EndpointSlice>| json!(slice.ports) == ports && json!(slice.endpoints) == *endpoints;
-        if world.find(namespace, name).1.iter().any(is_there) {
+        if world.caches.find(namespace, name).1.iter().any(is_there) {
             return true;
         }
         let labels =
@@ -152,7 +152,7 @@ impl Doors {
     /// The port at which a door is served, from now on with these certificates: one of `ports`, where 0 is any.
     async fn socket(&mut self, door: &Door, hosts: &Hosts, ports: &[u16]) -> Result<u16, BoxError> {
         if let Some(socket) = self.open.get(door).filter(|open| ports == [0] || ports.contains(&open.port)) {
-            socket.certificates.replace(Hosts::new(), hosts.clone());
+            socket.certificates.replace(Selection::Gateway(hosts.clone()));
             return Ok(socket.port);
         }
         if self.open.len() >= MOST {
@@ -161,7 +161,7 @@ impl Doors {
         let addresses: Vec<_> = ports.iter().map(|port| SocketAddr::new(self.ip, *port)).collect();
         let (listener, end) = (TcpListener::bind(&addresses[..]).await?, CancellationToken::new());
         let (port, certificates) = (listener.local_addr()?.port(), Arc::<Certificates>::default());
-        certificates.replace(Hosts::new(), hosts.clone());
+        certificates.replace(Selection::Gateway(hosts.clone()));
         self.server.open(listener, door.clone(), &certificates, end.clone());
         self.open.insert(door.clone(), Socket { port, certificates, _end: end.drop_guard() });
         Ok(port)

@@ -14,8 +14,9 @@ use tokio::time::Instant;
 
 use crate::access::{self, Guard, Refusal};
 use crate::errand::Errand;
-use crate::gateway::{Asked, Rule, Tables};
+use crate::gateway::{Asked, Door, Rule, Tables};
 use crate::head::host_of;
+use crate::ownership::Candidate;
 use crate::routes::{Target, host_name};
 use crate::visitor::Visitor;
 use crate::{Config, Routes};
@@ -36,9 +37,30 @@ pub(crate) struct Forwarder {
 }
 
 /// Who takes a request.
-enum Taker {
+pub(crate) enum Taker {
     Gateway(Arc<Rule>),
     Ingress(Target, Vec<Arc<Guard>>),
+}
+
+impl Taker {
+    /// At a Gateway's own address only its routes count; at the shared one, those of the host's owner come first.
+    pub(crate) fn find(
+        gateways: &Tables,
+        ingresses: &Routes,
+        door: &Door,
+        asked: &Asked<'_>,
+    ) -> Option<Self> {
+        if let Some(gateway) = &door.gateway {
+            return gateways.find(door, &gateway.namespace, asked).map(Self::Gateway);
+        }
+        ingresses.candidates(asked.host).find_map(|candidate| match candidate {
+            Candidate::Gateways(namespace) => gateways.find(door, namespace, asked).map(Self::Gateway),
+            Candidate::Ingresses(namespaces) => {
+                let target = ingresses.target(namespaces, asked.host, asked.path)?;
+                Some(Self::Ingress(target.clone(), ingresses.guards(asked.host, asked.path)))
+            }
+        })
+    }
 }
 
 impl Forwarder {
@@ -47,19 +69,12 @@ impl Forwarder {
         Self { rules: RwLock::default(), mirrors, config, https_port: AtomicU16::new(HTTPS) }
     }
 
-    /// What no Gateway takes at a socket that all share is for Ingresses.
     fn taker<B>(&self, visitor: &Visitor, host: &str, request: &Request<B>) -> Option<Taker> {
         let (host, path, query) =
             (host_name(host), request.uri().path(), request.uri().query().unwrap_or_default());
         let asked = Asked { host: &host, path, query, method: request.method(), headers: request.headers() };
         let (gateways, ingresses) = &*self.rules.read();
-        match gateways.find(&visitor.door, &asked) {
-            None if visitor.door.gateway.is_none() => {
-                let target = ingresses.target(&host, path)?.clone();
-                Some(Taker::Ingress(target, ingresses.guards(&host, path)))
-            }
-            rule => rule.map(Taker::Gateway),
-        }
+        Taker::find(gateways, ingresses, &visitor.door, &asked)
     }
 
     /// Answers a request, whatever happens.

@@ -27,7 +27,11 @@
 //!   without a host. Then the longest path wins, and `Exact` wins over `Prefix`. `ImplementationSpecific` is treated as
 //!   `Prefix`. If two Ingresses have the same rule, the older one wins.
 //! - A default backend receives the requests for its Ingress's hosts that match no path; that of an Ingress without
-//!   hosts receives all remaining requests.
+//!   hosts receives all remaining requests, except for the hosts of other namespaces.
+//! - A host belongs to the namespace of the oldest Ingress or Gateway that names it. The owner's rules come first, and a
+//!   newer object gets only the requests that they do not match. Other namespaces' wildcards, rules without a host,
+//!   annotations and certificates do not apply to it. The loser gets a `HostConflict` event. The owner's annotation
+//!   `cluster.local/share-hosts-with` lists namespaces, or `*`, whose Ingresses count as its own.
 //! - Requests go directly to the endpoints, round-robin. If an endpoint is unreachable, the next one is tried. A
 //!   request that hits a pooled connection as it closes is retried if it has no body and its method is idempotent.
 //! - A port with `appProtocol: kubernetes.io/h2c` is proxied over HTTP/2, as gRPC requires. WebSockets are proxied;
@@ -50,6 +54,10 @@
 //!   return 503.
 //! - A path that a backend might normalize to a protected one (`//admin`, `/x/../admin`, `/%61dmin`) must pass that
 //!   path's access control too.
+//! - The access control of an `ImplementationSpecific` path covers every path that begins with it: `/admin.php` for
+//!   `/admin`.
+//! - `auth-url` reaches no loopback or link-local address, and of a node only the proxy's own ports. See also
+//!   [`Config::network_policies`] and [`Config::cluster_networks`].
 //! - Events report these annotations, ignored annotations, and missing Services and Secrets.
 //!
 //! # Gateways
@@ -57,8 +65,8 @@
 //!   [`gateway_definitions`] returns their CRDs, for a cluster that lacks them.
 //! - A Gateway is served if its class names [`Config::controller`] and neither has parameters. Listeners may use `HTTP`
 //!   or `HTTPS`; others get the reason `UnsupportedProtocol`.
-//! - The listeners of all Gateways share the sockets that the caller opened, by port. A request goes to the listener
-//!   with the most specific hostname; if none of its routes matches, it falls through to the Ingresses.
+//! - The listeners of all Gateways share the sockets that the caller opened, by port, and hosts are owned there
+//!   as above. Among the Gateways of a namespace, a request goes to the listener with the most specific hostname.
 //! - With [`Config::gateway_endpoint`], a Gateway that requests no address also gets a dedicated one, the first in its
 //!   status, where only its own routes apply and any port is allowed. It is the address of a `LoadBalancer` Service
 //!   `gateway-NAME-…` in the Gateway's namespace, whose endpoints are additional sockets of this proxy, at most 512 in
@@ -75,6 +83,8 @@
 //! | module | what it is |
 //! |---|---|
 //! | `routes`, `backend` | which endpoints a request goes to |
+//! | `ownership` | which namespace a host belongs to |
+//! | `destinations` | which addresses a namespace may send the proxy to |
 //! | `access`, `problems` | access control, and the Events of an Ingress |
 //! | `tuning` | the annotations that are not about access |
 //! | `peers` | several proxies of one cluster |
@@ -91,6 +101,7 @@ mod backend;
 mod certificates;
 mod config;
 mod conversation;
+mod destinations;
 mod doors;
 mod driver;
 mod errand;
@@ -99,6 +110,7 @@ mod gateway;
 mod head;
 mod listen;
 mod metrics;
+mod ownership;
 mod peers;
 mod problems;
 mod routes;

@@ -1,10 +1,10 @@
-//! What is wrong with Ingresses, told as events.
+//! What is wrong with Ingresses, Gateways and routes, told as events.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::Ingress;
-use kube::Resource;
 use kube_ctrl_informer::Key;
 use kube_ctrl_informer::events::{Happening, Recorder, Severity};
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// Events expire after an hour, so what is still wrong is told again.
 pub(crate) const AGAIN: Duration = Duration::from_secs(1800);
 
-/// One thing that is wrong with an Ingress.
+/// One thing that is wrong with an object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Problem {
     pub(crate) reason: &'static str,
@@ -48,16 +48,15 @@ impl Reporter {
     }
 
     /// Takes all problems that there are now.
-    pub(crate) fn report<'i>(&mut self, problems: impl Iterator<Item = (&'i Ingress, Problem)>) {
+    pub(crate) fn report(&mut self, problems: Vec<(ObjectReference, Problem)>) {
         let mut before = std::mem::take(&mut self.told);
         if self.since.elapsed() >= AGAIN {
             (before, self.since) = (HashSet::new(), Instant::now());
         }
-        for (ingress, problem) in problems {
-            let told = (ingress.metadata.uid.clone(), problem.clone());
+        for (about, problem) in problems {
+            let told = (about.uid.clone(), problem.clone());
             if !before.contains(&told) && !self.told.contains(&told) {
                 let Problem { reason, message } = problem;
-                let about = ingress.object_ref(&());
                 self.recorder.record(Happening::new("ingress", about, Severity::Warning, reason, message));
             }
             self.told.insert(told);

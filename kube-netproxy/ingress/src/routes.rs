@@ -11,6 +11,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 
 use crate::access::{Guard, readings};
+use crate::ownership::{Candidate, Namespaces, Owners};
 use crate::tuning::{PathPattern, Tuning};
 use crate::{Backend, Config};
 
@@ -25,6 +26,7 @@ pub type Found = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
 pub struct Routes {
     /// By host; a wildcard without its star, and nothing for rules without a host.
     hosts: HashMap<String, Host>,
+    owners: Arc<Owners>,
     has_guards: bool,
     /// A backend without endpoints.
     nowhere: Arc<Backend>,
@@ -38,13 +40,15 @@ impl std::panic::RefUnwindSafe for Routes {}
 struct Host {
     /// The ones that count more come first.
     paths: Vec<Route>,
-    default: Option<Target>,
+    /// The oldest first.
+    defaults: Vec<Target>,
     guards: Vec<WideGuard>,
 }
 
 /// The guard of all paths with a prefix.
 #[derive(Debug)]
 struct WideGuard {
+    namespace: Arc<str>,
     prefix: String,
     /// The length of the longest rule that it holds for.
     rank: usize,
@@ -53,6 +57,7 @@ struct WideGuard {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
+    namespace: Arc<str>,
     pub(crate) backend: Arc<Backend>,
     guard: Option<Arc<Guard>>,
     pub(crate) tuning: Option<Arc<Tuning>>,
@@ -130,45 +135,65 @@ impl Routes {
     pub fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
         let host = host_name(host);
         let is_restricted = self.guards(&host, path).iter().any(|guard| guard.restricts());
-        self.by_name(&host, path).map(|backend| if is_restricted { &self.nowhere } else { backend })
+        let target = self.tiers(&host).find_map(|namespaces| self.target(namespaces, &host, path))?;
+        Some(if is_restricted { &self.nowhere } else { &target.backend })
     }
 
-    /// The backend for a host as rules write it, whatever its guards say.
-    pub(crate) fn by_name(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
-        self.target(host, path).map(|target| &target.backend)
+    /// Sets who owns which host, as decided among all Ingresses and Gateways.
+    pub(crate) fn owned_by(self, owners: Arc<Owners>) -> Self {
+        Self { owners, ..self }
     }
 
-    /// The guards that a request has to pass: that of its rule, and those of the rules that a backend may take it for.
+    /// The Ingresses and Gateways that may take the requests for a host, in order.
+    pub(crate) fn candidates<'r>(&'r self, host: &'r str) -> impl Iterator<Item = Candidate<'r>> {
+        self.owners.candidates(host)
+    }
+
+    /// The guards that a request has to pass: those of the Ingresses that take it and of the ones before them, but of no later ones.
     pub(crate) fn guards(&self, host: &str, path: &str) -> Vec<Arc<Guard>> {
         let mut guards: Vec<Arc<Guard>> = Vec::new();
         if !self.has_guards {
             return guards;
         }
-        for path in readings(path).iter().map(String::as_str).chain([path]) {
-            let own = self.target(host, path).and_then(|target| target.guard.as_ref());
-            for guard in self.wide_guards(host, path).into_iter().chain(own) {
+        let readings = readings(path);
+        for namespaces in self.tiers(host) {
+            let paths = readings.iter().map(String::as_str).chain([path]);
+            for guard in paths.flat_map(|path| self.path_guards(namespaces, host, path)) {
                 if !guards.iter().any(|known| Arc::ptr_eq(known, guard)) {
                     guards.push(guard.clone());
                 }
+            }
+            if self.target(namespaces, host, path).is_some() {
+                break;
             }
         }
         guards
     }
 
-    /// Those that hold for a path whichever rule takes it, unless that rule is of a more special host, or longer than theirs.
-    fn wide_guards(&self, host: &str, path: &str) -> Vec<&Arc<Guard>> {
+    /// The guard of a path's rule, and those that hold whichever rule takes it, unless that rule is of a more specific host, or longer
+    /// than theirs.
+    fn path_guards(&self, namespaces: Namespaces<'_>, name: &str, path: &str) -> Vec<&Arc<Guard>> {
         let begins =
             |prefix: &str| path.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
         let mut guards = Vec::new();
-        for host in self.hosts(host) {
-            let taken = host.paths.iter().find(|route| route.takes(path)).map(|route| route.path.len());
+        for host in self.hosts(name) {
+            let taken = host.route(namespaces, path).map(|route| route.path.len());
             let holding = host.guards.iter().filter(|wide| begins(&wide.prefix) && taken <= Some(wide.rank));
-            guards.extend(holding.map(|wide| &wide.guard));
+            guards
+                .extend(holding.filter(|wide| namespaces.contains(&wide.namespace)).map(|wide| &wide.guard));
             if taken.is_some() {
                 break;
             }
         }
+        guards.extend(self.target(namespaces, name, path).and_then(|target| target.guard.as_ref()));
         guards
+    }
+
+    fn tiers<'r>(&'r self, host: &'r str) -> impl Iterator<Item = Namespaces<'r>> {
+        self.candidates(host).filter_map(|candidate| match candidate {
+            Candidate::Ingresses(namespaces) => Some(namespaces),
+            Candidate::Gateways(_) => None,
+        })
     }
 
     fn hosts<'r>(&'r self, host: &str) -> impl Iterator<Item = &'r Host> {
@@ -176,9 +201,19 @@ impl Routes {
         [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get(name?))
     }
 
-    pub(crate) fn target(&self, host: &str, path: &str) -> Option<&Target> {
-        let route = self.hosts(host).find_map(|host| host.paths.iter().find(|route| route.takes(path)));
-        route.map(|route| &route.target).or_else(|| self.hosts(host).find_map(|host| host.default.as_ref()))
+    /// The rule or default backend that takes a request, among the Ingresses of these namespaces.
+    pub(crate) fn target(&self, namespaces: Namespaces<'_>, host: &str, path: &str) -> Option<&Target> {
+        let route = self.hosts(host).find_map(|host| host.route(namespaces, path));
+        let mut defaults = self.hosts(host).flat_map(|host| &host.defaults);
+        route
+            .map(|route| &route.target)
+            .or_else(|| defaults.find(|target| namespaces.contains(&target.namespace)))
+    }
+}
+
+impl Host {
+    fn route(&self, namespaces: Namespaces<'_>, path: &str) -> Option<&Route> {
+        self.paths.iter().find(|route| route.takes(path) && namespaces.contains(&route.target.namespace))
     }
 }
 

@@ -9,6 +9,7 @@ use kube_ctrl_informer::Key;
 use rustls::sign::CertifiedKey;
 
 use crate::certificates::certified;
+use crate::ownership::{Api, Certificate, Claim, Claimant};
 
 /// Secrets that have been read, so that each version is read once, and one that makes no sense changes nothing.
 #[derive(Debug, Default)]
@@ -28,13 +29,13 @@ impl Read {
         self.0.retain(|key, _| exists(key));
     }
 
-    /// The certificates of Ingresses, the first of which have those that several want.
+    /// The certificates of Ingresses.
     pub(crate) fn hosts(
         &mut self,
         ingresses: &[Arc<Ingress>],
         find: &dyn Fn(&Key) -> Option<Arc<Secret>>,
-    ) -> HashMap<String, Arc<CertifiedKey>> {
-        let (mut hosts, mut wanted) = (HashMap::new(), HashMap::new());
+    ) -> Vec<Certificate> {
+        let (mut hosts, mut wanted) = (Vec::new(), HashMap::new());
         for ingress in ingresses {
             let Some(spec) = &ingress.spec else { continue };
             for tls in spec.tls.iter().flatten() {
@@ -47,9 +48,10 @@ impl Read {
                 let named: Vec<_> = tls.hosts.iter().flatten().collect();
                 let ruled = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
                 let names = if named.is_empty() { ruled.collect() } else { named };
-                for host in names {
-                    hosts.entry(host.to_lowercase()).or_insert_with(|| certificate.clone());
-                }
+                let claimant = Arc::new(Claimant::new(Api::Ingress, &**ingress));
+                let claims =
+                    names.iter().filter(|host| !host.is_empty()).map(|host| Claim::new(host, &claimant));
+                hosts.extend(claims.map(|claim| Certificate { claim, key: certificate.clone() }));
             }
         }
         self.0 = wanted;

@@ -4,33 +4,34 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::{Namespace, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
+use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube_ctrl_informer::{Cached, Informer, Key, Source, decode};
 use tokio::sync::Notify;
 
+use crate::Config;
+use crate::destinations::{Caches, Destinations};
 use crate::gateway::{
     ClassSpec, GatewaySpec, GrantSpec, GrpcRouteSpec, HttpRouteSpec, Object, Patterns, Plan, Ports, Route,
     Scene, plan,
 };
 use crate::secrets::Read;
-use crate::{Config, Found};
 
-/// The index of slices by `namespace/service`.
-const BY_SERVICE: &str = "service";
+/// How long the first routes wait for NetworkPolicies, which an earlier control plane may not let the proxy read.
+const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What is known of the cluster.
 #[derive(Default)]
 pub(crate) struct World {
     pub(crate) ingresses: Informer<Ingress>,
     pub(crate) classes: Informer<IngressClass>,
-    pub(crate) services: Informer<Service>,
-    slices: Informer<EndpointSlice>,
+    pub(crate) caches: Caches,
     pub(crate) secrets: Informer<Secret>,
     gateways: Gateways,
 }
@@ -43,7 +44,6 @@ struct Gateways {
     http_routes: Informer<Object<HttpRouteSpec>>,
     grpc_routes: Informer<Object<GrpcRouteSpec>>,
     grants: Informer<Object<GrantSpec>>,
-    namespaces: Informer<Namespace>,
 }
 
 /// What Gateways and their routes need, and what is not made anew for every change.
@@ -54,43 +54,52 @@ pub(crate) struct Known {
 }
 
 impl World {
-    pub(crate) fn find(&self, namespace: &str, name: &str) -> Found {
-        let slices = self.slices.by_index(BY_SERVICE, &format!("{namespace}/{name}"));
-        (self.services.get(&Key::new(namespace, name)), slices)
-    }
-
     /// Has no end.
     pub(crate) async fn follow(&self, client: &Client, config: &Config, changed: &Arc<Notify>) {
-        self.slices.index(BY_SERVICE, |slice| {
-            let labels = slice.metadata.labels.as_ref();
-            let service = labels.and_then(|labels| labels.get("kubernetes.io/service-name"));
-            let namespace = slice.metadata.namespace.as_deref().unwrap_or_default();
-            service.iter().map(|service| format!("{namespace}/{service}")).collect()
-        });
+        let Caches { services, slices, namespaces, .. } = &self.caches;
+        let namespaces = || keep(namespaces, Source::all::<Namespace>(client.clone(), 12), changed);
         let seed = 11;
         let secrets = Source::all::<Secret>(client.clone(), seed).fields("type=kubernetes.io/tls");
         tokio::join!(
             keep(&self.ingresses, Source::all::<Ingress>(client.clone(), seed), changed),
             keep(&self.classes, Source::all::<IngressClass>(client.clone(), seed), changed),
-            keep(&self.services, Source::all::<Service>(client.clone(), seed), changed),
-            keep(&self.slices, Source::all::<EndpointSlice>(client.clone(), seed), changed),
+            keep(services, Source::all::<Service>(client.clone(), seed), changed),
+            keep(slices, Source::all::<EndpointSlice>(client.clone(), seed), changed),
             OptionFuture::from((!config.secrets_by_name).then(|| keep(&self.secrets, secrets, changed))),
             OptionFuture::from(config.gateways.then(|| self.gateways.follow(client, changed))),
+            OptionFuture::from((config.gateways || config.network_policies).then(namespaces)),
+            OptionFuture::from(config.network_policies.then(|| self.follow_policies(client, changed))),
         );
+    }
+
+    async fn follow_policies(&self, client: &Client, changed: &Arc<Notify>) {
+        let policies = &self.caches.policies;
+        // An empty list is no change of any object.
+        let listed = async {
+            policies.synced().await;
+            changed.notify_one();
+        };
+        tokio::join!(keep(policies, Source::all::<NetworkPolicy>(client.clone(), 13), changed), listed);
     }
 
     pub(crate) async fn settled(&self, config: &Config) {
         tokio::join!(
             self.ingresses.settled(),
             self.classes.settled(),
-            self.services.settled(),
-            self.slices.settled(),
+            self.caches.services.settled(),
+            self.caches.slices.settled(),
         );
         if !config.secrets_by_name {
             self.secrets.settled().await;
         }
         if config.gateways {
             self.gateways.settled().await;
+        }
+        if config.gateways || config.network_policies {
+            self.caches.namespaces.settled().await;
+        }
+        if config.network_policies {
+            let _ = tokio::time::timeout(POLICY_TIMEOUT, self.caches.policies.settled()).await;
         }
     }
 
@@ -99,6 +108,7 @@ impl World {
         &self,
         config: &Config,
         (ports, addresses): (Ports, &[IpAddr]),
+        destinations: &Destinations,
         secret: &dyn Fn(&Key) -> Option<Arc<Secret>>,
         known: &mut Known,
     ) -> Plan {
@@ -123,10 +133,10 @@ impl World {
             routes: routes.chain(grpc.iter().map(|route| Route::from(&**route))).collect(),
             grants: gateways.grants.list(),
             labels: &|namespace| {
-                let namespace = gateways.namespaces.get(&Key::cluster(namespace));
+                let namespace = self.caches.namespaces.get(&Key::cluster(namespace));
                 namespace.and_then(|namespace| namespace.metadata.labels.clone()).unwrap_or_default()
             },
-            find: &|namespace, name| self.find(namespace, name),
+            find: &|namespace, name| destinations.find(namespace, name),
             pattern: &|text| patterns.borrow_mut().get(text),
             certificate: &|key| {
                 let secret = secret(key)?;
@@ -148,7 +158,6 @@ impl Gateways {
             keep(&self.http_routes, Source::all::<Object<HttpRouteSpec>>(client.clone(), seed), changed),
             keep(&self.grpc_routes, Source::all::<Object<GrpcRouteSpec>>(client.clone(), seed), changed),
             keep(&self.grants, Source::all::<Object<GrantSpec>>(client.clone(), seed), changed),
-            keep(&self.namespaces, Source::all::<Namespace>(client.clone(), seed), changed),
         );
     }
 
@@ -160,7 +169,6 @@ impl Gateways {
             self.http_routes.settled(),
             self.grpc_routes.settled(),
             self.grants.settled(),
-            self.namespaces.settled(),
         );
     }
 }

@@ -1,23 +1,20 @@
 //! External authentication: another server is asked about every request.
 
-use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{CONTENT_LENGTH, EXPECT, HOST, SET_COOKIE, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
-use k8s_openapi::api::networking::v1::{Ingress, IngressServiceBackend, ServiceBackendPort};
+use k8s_openapi::api::networking::v1::Ingress;
 
-use super::read::{invalid, value};
+use super::auth_server::AuthServer;
+use super::read::{Lookups, invalid, value};
 use crate::forward::{Answer, say};
 use crate::head::{prepare, strip, translate};
 use crate::problems::Problem;
-use crate::routes::host_name;
 use crate::tuning::{Template, Variables, redirect};
 use crate::upstream::Sent;
 use crate::visitor::Visitor;
-use crate::{Backend, Found};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -25,8 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct External {
     url: Template,
-    /// The endpoints, if the URL names a Service: the proxy's own resolver knows none.
-    service: Option<Backend>,
+    server: AuthServer,
     method: Method,
     sign_in: Option<Template>,
     /// The headers of a good answer that go to the backend.
@@ -36,7 +32,8 @@ pub(crate) struct External {
 impl External {
     pub(super) fn read(
         ingress: &Ingress,
-        find: &dyn Fn(&str, &str) -> Found,
+        lookups: &Lookups<'_>,
+        problems: &mut Vec<Problem>,
     ) -> Result<Option<Self>, Problem> {
         let Some(url) = value(ingress, "auth-url") else {
             let stray = ["auth-signin", "auth-response-headers"]
@@ -50,7 +47,7 @@ impl External {
         let headers: Result<_, _> = headers.filter(|name| !name.is_empty()).map(str::parse).collect();
         Ok(Some(Self {
             url,
-            service: service(&example, find),
+            server: AuthServer::new(&example, ingress, lookups, problems),
             method: method.map_err(|error| invalid("auth-method", error))?,
             sign_in: sign_in(ingress).transpose().map_err(|why| invalid("auth-signin", why))?,
             headers: headers.map_err(|error| invalid("auth-response-headers", error))?,
@@ -120,10 +117,9 @@ impl External {
         head.headers.insert("x-original-url", variables.url().parse().ok()?);
         head.headers.insert("x-original-method", method.as_str().parse().ok()?);
         head.headers.insert("x-auth-request-redirect", variables.request_uri.parse().ok()?);
-        let resolved = if self.service.is_none() { resolve(&url).await } else { None };
-        let backend = self.service.as_ref().or(resolved.as_ref())?;
+        let backend = self.server.backend(&url).await?;
         translate(&mut head, backend.http2)?;
-        let mut said = visitor.pool.send(backend, Request::from_parts(head, Sent::default())).await?;
+        let mut said = visitor.pool.send(&backend, Request::from_parts(head, Sent::default())).await?;
         strip(said.headers_mut());
         Some(said)
     }
@@ -169,40 +165,4 @@ fn sign_in(ingress: &Ingress) -> Option<Result<Template, String>> {
             Template::parse(&format!("{url}{joint}{parameter}=$scheme://$http_host$escaped_request_uri"))
         }
     })
-}
-
-/// The host, the port, and the server name for TLS.
-fn server(url: &Uri) -> Option<(String, u16, Option<Arc<str>>)> {
-    let (host, is_tls) = (host_name(url.authority()?.as_str()), url.scheme_str() == Some("https"));
-    let port = url.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-    Some((host.to_string(), port, is_tls.then(|| host.as_ref().into())))
-}
-
-/// `NAME.NAMESPACE.svc` with or without the cluster's domain, or `NAME.NAMESPACE` if there is such a Service.
-fn service(url: &Uri, find: &dyn Fn(&str, &str) -> Found) -> Option<Backend> {
-    let (host, port, tls) = server(url)?;
-    let short = host.strip_suffix(".svc.cluster.local").or(host.strip_suffix(".svc"));
-    let (name, namespace) = short.unwrap_or(&host).split_once('.')?;
-    let (service, slices) = find(namespace, name);
-    let port = Some(ServiceBackendPort { number: Some(port.into()), name: None });
-    let mut backend = Backend::of(
-        namespace,
-        &IngressServiceBackend { name: name.to_owned(), port },
-        service.as_deref(),
-        &slices,
-    );
-    backend.tls = tls;
-    (short.is_some() || service.is_some()).then_some(backend)
-}
-
-/// The proxy has the node's network, whose loopback and link-local addresses are not for the authors of Ingresses.
-async fn resolve(url: &Uri) -> Option<Backend> {
-    let (host, port, tls) = server(url)?;
-    let is_link_local = |ip: IpAddr| match ip {
-        IpAddr::V4(ip) => ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_unicast_link_local(),
-    };
-    let is_remote = |ip: IpAddr| !ip.is_loopback() && !ip.is_unspecified() && !is_link_local(ip);
-    let found = tokio::net::lookup_host((host, port)).await.ok()?;
-    Some(Backend::at(found.filter(|address| is_remote(address.ip().to_canonical())).collect(), tls))
 }

@@ -3,6 +3,7 @@
 //! `annotations` says what an annotation means, `read` makes a [`Guard`] of all that an Ingress has, and `guard` judges a request by it.
 
 mod annotations;
+mod auth_server;
 mod external;
 mod guard;
 mod hash;
@@ -17,5 +18,5 @@ mod watches;
 pub(crate) use annotations::{NGINX, restricting};
 pub(crate) use guard::{Guard, Refusal, Request};
 pub(crate) use path::{pattern_prefix, readings};
-pub(crate) use read::{Lookup, auth_secret, invalid, read, value};
+pub(crate) use read::{Lookup, Lookups, auth_secret, invalid, read, value};
 pub(crate) use watches::AuthSecrets;

@@ -14,6 +14,7 @@ use super::external::External;
 use super::guard::{Basic, Guard};
 use super::users::{Layout, Users};
 use crate::Found;
+use crate::destinations::Destinations;
 use crate::gateway::written;
 use crate::problems::Problem;
 use crate::routes::class_of;
@@ -21,11 +22,18 @@ use crate::routes::class_of;
 /// The users in a Secret; none if there is no such Secret.
 pub(crate) type Lookup<'l> = &'l dyn Fn(&Key, Layout) -> Option<Arc<Users>>;
 
+/// The objects that an Ingress refers to.
+pub(crate) struct Lookups<'l> {
+    /// A Service, by namespace and name.
+    pub(crate) find: &'l dyn Fn(&str, &str) -> Found,
+    pub(crate) users: Lookup<'l>,
+    pub(crate) destinations: &'l Arc<Destinations>,
+}
+
 /// The guard of an Ingress; none if everybody may use it.
 pub(crate) fn read(
     ingress: &Ingress,
-    users: Lookup<'_>,
-    find: &dyn Fn(&str, &str) -> Found,
+    lookups: &Lookups<'_>,
     problems: &mut Vec<Problem>,
 ) -> Option<Arc<Guard>> {
     let those = |wanted: Meaning| {
@@ -40,7 +48,8 @@ pub(crate) fn read(
         Some(keys) => {
             Err(Problem::new("UnsupportedAnnotation", format!("unsupported access annotations: {keys}")))
         }
-        None => honoured(ingress, users, problems).and_then(|guard| with_external(guard, ingress, find)),
+        None => honoured(ingress, lookups.users, problems)
+            .and_then(|guard| with_external(guard, ingress, lookups, problems)),
     };
     let mut guard = guard.unwrap_or_else(|why| {
         problems.push(Problem::new(why.reason, format!("not served: {}", why.message)));
@@ -62,9 +71,10 @@ fn redirects_by_default(ingress: &Ingress) -> bool {
 fn with_external(
     guard: Guard,
     ingress: &Ingress,
-    find: &dyn Fn(&str, &str) -> Found,
+    lookups: &Lookups<'_>,
+    problems: &mut Vec<Problem>,
 ) -> Result<Guard, Problem> {
-    let external = External::read(ingress, find)?;
+    let external = External::read(ingress, lookups, problems)?;
     if external.is_some() && guard.basic.is_some() && guard.is_either {
         return Err(invalid("satisfy", "any is not supported with both auth-url and auth-type"));
     }

@@ -2,21 +2,27 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::Ingress;
+use kube::Resource;
 use kube_ctrl_informer::Key;
 use serde_json::json;
 use tokio::sync::Notify;
 
 use super::IngressProxy;
 use crate::Peers;
-use crate::access::{AuthSecrets, auth_secret};
+use crate::access::{AuthSecrets, Lookups, auth_secret};
+use crate::certificates::Selection;
+use crate::destinations::Destinations;
 use crate::doors::Doors;
 use crate::gateway::{Plan, Ports};
 use crate::listen::Server;
+use crate::ownership::{Owners, ingress_claims};
 use crate::problems::{AGAIN, Problem, Reporter, missing_certificates};
 use crate::routes::{Routes, served};
 use crate::secrets::Read;
@@ -76,10 +82,7 @@ impl IngressProxy {
             let (plan, problems) = this.serve(&ours, peers.as_ref(), changed).await;
             self.ready.send_replace(true);
             let worked = if peers.as_ref().is_none_or(|peers| peers.leads) {
-                let problems = ours.iter().zip(problems);
-                reporter.report(
-                    problems.flat_map(|(ingress, all)| all.into_iter().map(move |one| (&**ingress, one))),
-                );
+                reporter.report(problems);
                 this.write(&ours, &plan, peers.as_ref()).await
             } else {
                 OptionFuture::from(this.doors.as_mut().map(|doors| doors.follow(&plan.fronts))).await
@@ -96,13 +99,13 @@ impl IngressProxy {
 }
 
 impl Rebuilder<'_> {
-    /// Puts routes and certificates in force; what is left to write, and the problems of each Ingress.
+    /// Puts routes and certificates in force; what is left to write, and the events to record.
     async fn serve(
         &mut self,
         ours: &[Arc<Ingress>],
         peers: Option<&Peers>,
         changed: &Arc<Notify>,
-    ) -> (Plan, Vec<Vec<Problem>>) {
+    ) -> (Plan, Vec<(ObjectReference, Problem)>) {
         let (proxy, world, by_name) = (self.proxy, self.world, self.proxy.config.secrets_by_name);
         let mut used: BTreeSet<_> = ours.iter().filter_map(|one| auth_secret(one)).collect();
         let watched = used.iter().chain(self.certificates.iter().filter(|_| by_name)).cloned().collect();
@@ -113,25 +116,32 @@ impl Rebuilder<'_> {
             let found = if by_name { secrets.get(key) } else { world.secrets.get(key) };
             found.filter(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"))
         };
-        let find = |namespace: &str, name: &str| world.find(namespace, name);
-        let (routes, mut problems) =
-            Routes::build_with(ours, &find, &|key, layout| secrets.users(key, layout), &mut self.patterns);
+        let destinations = Arc::new(Destinations::new(world.caches.clone(), &proxy.config, self.ports));
+        let find = |namespace: &str, name: &str| destinations.find(namespace, name);
+        let users = |key: &Key, layout| secrets.users(key, layout);
+        let (routes, mut problems) = Routes::build_with(
+            ours,
+            &Lookups { find: &find, users: &users, destinations: &destinations },
+            &mut self.patterns,
+        );
         for (ingress, problems) in ours.iter().zip(&mut problems) {
             problems.extend(missing_certificates(ingress, |key| certificate(key).is_some()));
         }
         let addresses = peers.map_or_else(|| proxy.config.addresses.clone(), Peers::addresses);
-        let mut plan = world.plan(&proxy.config, (self.ports, &addresses), &certificate, &mut self.known);
-        proxy
-            .certificates
-            .replace(self.read.hosts(ours, &certificate), std::mem::take(&mut plan.certificates));
-        *self.server.forwarder.rules.write() = (std::mem::take(&mut plan.tables), routes);
+        let mut plan =
+            world.plan(&proxy.config, (self.ports, &addresses), &destinations, &certificate, &mut self.known);
+        plan.claims.extend(ours.iter().flat_map(|ingress| ingress_claims(ingress)));
+        plan.certificates.extend(self.read.hosts(ours, &certificate));
+        let owners = Arc::new(Owners::new(take(&mut plan.claims), take(&mut plan.certificates)));
+        proxy.certificates.replace(Selection::Shared(owners.clone()));
+        *self.server.forwarder.rules.write() = (take(&mut plan.tables), routes.owned_by(owners.clone()));
         let asked = asked.take();
         used.extend(asked.iter().filter(|key| certificate(key).is_some()).cloned());
         proxy.secrets.send_if_modified(|known| std::mem::replace(known, used) != *known);
         if std::mem::replace(&mut self.certificates, asked) != self.certificates && by_name {
             changed.notify_one();
         }
-        (plan, problems)
+        (plan, per_object(ours, problems).chain(owners.conflicts()).collect())
     }
 
     /// Says whether all writes worked.
@@ -141,7 +151,8 @@ impl Rebuilder<'_> {
         if let Some((doors, ip)) = self.doors.as_mut().zip(config.gateway_endpoint) {
             let alone = || json!([{"addresses": [ip], "conditions": {"ready": true}}]);
             let endpoints = peers.map_or_else(alone, |peers| peers.endpoints(ip));
-            worked = doors.keep(&plan.fronts, &self.world.services.list(), (&endpoints, &writer)).await;
+            worked =
+                doors.keep(&plan.fronts, &self.world.caches.services.list(), (&endpoints, &writer)).await;
             if config.announce {
                 worked &= doors.announce(self.ports, self.world, (&endpoints, &writer)).await;
             }
@@ -149,4 +160,14 @@ impl Rebuilder<'_> {
         let addresses = peers.map_or_else(|| config.addresses.clone(), Peers::addresses);
         worked & writer.tell(ours, &addresses).await & writer.write(&plan.statuses).await
     }
+}
+
+fn per_object(
+    ingresses: &[Arc<Ingress>],
+    problems: Vec<Vec<Problem>>,
+) -> impl Iterator<Item = (ObjectReference, Problem)> {
+    let each = ingresses.iter().zip(problems);
+    each.flat_map(|(ingress, problems)| {
+        problems.into_iter().map(|problem| (ingress.object_ref(&()), problem))
+    })
 }

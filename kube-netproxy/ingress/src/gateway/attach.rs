@@ -1,22 +1,25 @@
 //! Which listeners a route attaches to.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 
 use super::compiled::Compiled;
 use super::listener::Judged;
 use super::objects::{GROUP, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Object, Parent, Spec};
-use super::plan::Scene;
+use super::plan::{Plan, Scene};
 use super::route::Route;
 use super::served::Served;
 use super::status::{Condition, Write};
-use super::table::{Tables, common, written};
+use super::table::{common, written};
+use crate::ownership::Claim;
 
 /// Puts a route's rules where they belong, and says how that went.
 pub(super) fn attach(
     route: &Route,
     served: &mut [Served<'_>],
     scene: &Scene<'_>,
-    tables: &mut Tables,
+    plan: &mut Plan,
 ) -> Option<Write> {
     let compiled = Compiled::new(route, scene);
     let said = scene.occasion(route.metadata.generation);
@@ -29,7 +32,7 @@ pub(super) fn attach(
         let Some(served) = served.iter_mut().find(|served| is_named(&parent, route, served.gateway)) else {
             continue;
         };
-        let joined = join(route, &parent, served, scene, &compiled, tables);
+        let joined = join(route, &parent, served, scene, &compiled, plan);
         let accepted = compiled.accepted.clone().unwrap_or(joined);
         let conditions = [Some(accepted), Some(compiled.resolved.clone()), compiled.partial.clone()];
         let conditions: Vec<_> = conditions.into_iter().flatten().collect();
@@ -64,7 +67,7 @@ fn join(
     served: &mut Served<'_>,
     scene: &Scene<'_>,
     compiled: &Compiled,
-    tables: &mut Tables,
+    plan: &mut Plan,
 ) -> Condition {
     let is_wanted = |listener: &&mut Judged<'_>| {
         parent.section_name.as_ref().is_none_or(|name| *name == listener.wanted.name)
@@ -72,6 +75,9 @@ fn join(
     };
     let mut why_not = ("NoMatchingParent", "the Gateway has no such listener");
     let (gateway, mut attached) = (served.gateway, false);
+    let namespace = gateway.metadata.namespace.as_deref().unwrap_or_default();
+    let created = route.metadata.creation_timestamp.as_ref().map(|time| time.0);
+    let claimant = Arc::new(served.claimant.with_route(route.reference(), created));
     for listener in served.listeners.iter_mut().filter(is_wanted) {
         if !listener.allows(gateway, route, scene) {
             if why_not.0 == "NoMatchingParent" {
@@ -95,10 +101,10 @@ fn join(
         if !listener.is_programmed() {
             continue;
         }
-        let created = route.metadata.creation_timestamp.as_ref().map(|time| time.0);
         for (door, host) in listener.doors.iter().flat_map(|door| hosts.iter().map(move |host| (door, host)))
         {
-            let table = tables.at(door);
+            plan.claims.extend(door.gateway.is_none().then(|| Claim::new(host, &claimant)));
+            let table = plan.tables.at(door, namespace);
             for rule in &compiled.rules {
                 table.add(&listener.host, host, rule.rank(created, route.name()), rule.clone());
             }

@@ -1,6 +1,6 @@
 //! From the cluster's objects to what is served, and what is said about it: a pure function.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -19,6 +19,7 @@ use super::served::Served;
 use super::status::{Condition, Occasion, Write};
 use super::table::Tables;
 use crate::Found;
+use crate::ownership::{Certificate, Claim};
 
 /// Everything that counts.
 pub(crate) struct Scene<'a> {
@@ -46,8 +47,10 @@ pub(crate) struct Scene<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) tables: Tables,
-    /// Of the shared socket, by hosts as tables write them.
-    pub(crate) certificates: HashMap<String, Arc<CertifiedKey>>,
+    /// The hosts of listeners and routes on the shared sockets.
+    pub(crate) claims: Vec<Claim>,
+    /// Those for the shared socket.
+    pub(crate) certificates: Vec<Certificate>,
     pub(crate) statuses: Vec<Write>,
     pub(crate) fronts: Vec<Front>,
 }
@@ -74,7 +77,7 @@ pub(crate) fn plan(scene: &Scene<'_>) -> Plan {
     let mut routes: Vec<_> = scene.routes.iter().collect();
     routes.sort_by_key(|route| (route.metadata.creation_timestamp.clone(), route.name()));
     for route in routes {
-        let status = attach(route, &mut served, scene, &mut plan.tables);
+        let status = attach(route, &mut served, scene, &mut plan);
         plan.statuses.extend(status);
     }
     plan.statuses.extend(served.iter().filter_map(|served| served.status(scene)));

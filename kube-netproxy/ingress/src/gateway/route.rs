@@ -1,10 +1,12 @@
 //! Routes of both kinds in one form.
 
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
 use super::objects::{
-    GrpcMatch, GrpcRouteSpec, GrpcRule, HttpMatch, HttpRouteSpec, HttpRule, Object, Spec, Timeouts, Typed,
+    GROUP, GrpcMatch, GrpcRouteSpec, GrpcRule, HttpMatch, HttpRouteSpec, HttpRule, Object, Spec, Timeouts,
+    Typed,
 };
 use super::pattern::REGULAR;
 
@@ -30,6 +32,17 @@ impl Route {
     /// `namespace/name`.
     pub(super) fn name(&self) -> String {
         format!("{}/{}", self.namespace(), self.metadata.name.as_deref().unwrap_or_default())
+    }
+
+    pub(super) fn reference(&self) -> ObjectReference {
+        ObjectReference {
+            api_version: Some(format!("{GROUP}/{}", HttpRouteSpec::VERSION)),
+            kind: Some(self.kind.to_owned()),
+            namespace: self.metadata.namespace.clone(),
+            name: self.metadata.name.clone(),
+            uid: self.metadata.uid.clone(),
+            ..ObjectReference::default()
+        }
     }
 
     pub(super) fn is_grpc(&self) -> bool {

@@ -55,6 +55,12 @@ pub(crate) struct Asked<'a> {
 pub(super) type Rank = (Reverse<(u8, usize, bool, usize, usize)>, Option<Timestamp>, String);
 
 impl Rule {
+    /// The backend of the next request.
+    #[cfg(test)]
+    pub(crate) fn backend(&self) -> Option<&Arc<crate::Backend>> {
+        self.action.target()?.backend.as_ref()
+    }
+
     pub(super) fn new(
         wanted: &HttpMatch,
         action: &Arc<Action>,

@@ -1,6 +1,7 @@
 //! A Gateway of ours: where it answers, and what is said about it.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use kube_ctrl_informer::Key;
 use serde_json::json;
@@ -10,10 +11,12 @@ use super::listener::Judged;
 use super::objects::{GatewaySpec, Object};
 use super::plan::{Plan, Scene};
 use super::status::{Condition, Write};
+use crate::ownership::{Api, Certificate, Claim, Claimant};
 
 /// A Gateway of ours.
 pub(super) struct Served<'a> {
     pub(super) gateway: &'a Object<GatewaySpec>,
+    pub(super) claimant: Arc<Claimant>,
     pub(super) listeners: Vec<Judged<'a>>,
     /// If it is to have an address of its own.
     pub(super) front: Option<Front>,
@@ -29,6 +32,7 @@ impl<'a> Served<'a> {
             gateway.spec.listeners.iter().map(|one| Judged::new(gateway, one, own.as_ref(), scene));
         Self {
             gateway,
+            claimant: Arc::new(Claimant::new(Api::Gateway, gateway)),
             listeners: listeners.collect(),
             front: has_own.then(|| Front::new(&gateway.metadata, scene.find)),
         }
@@ -36,19 +40,22 @@ impl<'a> Served<'a> {
 
     /// Makes its listeners known at their doors. One that lacks a certificate keeps its port, and the Gateway its address.
     pub(super) fn listen(&mut self, plan: &mut Plan) {
+        let namespace = self.gateway.metadata.namespace.as_deref().unwrap_or_default();
         for listener in &self.listeners {
             for door in &listener.doors {
-                let hosts = match self.front.as_mut().filter(|_| door.gateway.is_some()) {
-                    Some(front) => front.doors.entry(door.clone()).or_default(),
-                    None => &mut plan.certificates,
-                };
-                if let Some(certificate) = listener.certificates.first() {
-                    hosts.entry(listener.host.clone()).or_insert_with(|| certificate.clone());
+                match self.front.as_mut().filter(|_| door.gateway.is_some()) {
+                    Some(front) => {
+                        let hosts = front.doors.entry(door.clone()).or_default();
+                        if let Some(certificate) = listener.certificates.first() {
+                            hosts.entry(listener.host.clone()).or_insert_with(|| certificate.clone());
+                        }
+                    }
+                    None => claim(listener, &self.claimant, plan),
                 }
                 if listener.is_programmed() {
-                    plan.tables.at(door).listen(&listener.host);
+                    plan.tables.at(door, namespace).listen(&listener.host);
                 } else if listener.is_closed {
-                    plan.tables.at(door).close(&listener.host);
+                    plan.tables.at(door, namespace).close(&listener.host);
                 }
             }
         }
@@ -105,5 +112,16 @@ impl<'a> Served<'a> {
             }
             (_, None) => no("AddressNotAssigned", "the proxy's external address is unknown"),
         }
+    }
+}
+
+/// Claims a listener's host on a shared socket. An open listener without a hostname claims only through its routes, so that a new route
+/// does not get the age of its Gateway.
+fn claim(listener: &Judged<'_>, claimant: &Arc<Claimant>, plan: &mut Plan) {
+    let claim = Claim::new(&listener.host, claimant);
+    let key = listener.certificates.first().cloned();
+    plan.certificates.extend(key.map(|key| Certificate { claim: claim.clone(), key }));
+    if listener.is_closed || (listener.is_programmed() && !listener.host.is_empty()) {
+        plan.claims.push(claim);
     }
 }

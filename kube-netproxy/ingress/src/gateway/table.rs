@@ -24,9 +24,9 @@ impl Door {
     }
 }
 
-/// The rules of all Gateways.
+/// The rules of all Gateways, by socket and by the Gateways' namespace.
 #[derive(Debug, Default)]
-pub(crate) struct Tables(BTreeMap<Door, Table>);
+pub(crate) struct Tables(BTreeMap<Door, HashMap<String, Table>>);
 
 /// The rules of listeners by the listeners' hosts. Hosts are written without the star of a wildcard; no host is the empty one.
 #[derive(Debug, Default)]
@@ -85,13 +85,13 @@ impl Table {
 }
 
 impl Tables {
-    pub(super) fn at(&mut self, door: &Door) -> &mut Table {
-        self.0.entry(door.clone()).or_default()
+    pub(super) fn at(&mut self, door: &Door, namespace: &str) -> &mut Table {
+        self.0.entry(door.clone()).or_default().entry(namespace.to_owned()).or_default()
     }
 
     /// A closed rule also takes what a backend may read as its path.
-    pub(crate) fn find(&self, door: &Door, asked: &Asked<'_>) -> Option<Arc<Rule>> {
-        let table = self.0.get(door)?;
+    pub(crate) fn find(&self, door: &Door, namespace: &str, asked: &Asked<'_>) -> Option<Arc<Rule>> {
+        let table = self.0.get(door)?.get(namespace)?;
         let closed =
             |path: &String| table.find(&Asked { path, ..*asked }).filter(|rule| rule.action.is_closed);
         readings(asked.path).iter().find_map(closed).or_else(|| table.find(asked))

@@ -120,7 +120,8 @@ fn ask(plan: &Plan, method: Method, request: &str) -> String {
         headers.insert("x-test", header.parse().unwrap());
     }
     let asked = Asked { host, path: &path, query, method: &method, headers: &headers };
-    let Some(rule) = plan.tables.find(&Door { gateway: None, port: 80, is_encrypted: false }, &asked) else {
+    let Some(rule) = plan.tables.find(&Door { gateway: None, port: 80, is_encrypted: false }, "shop", &asked)
+    else {
         return "-".into();
     };
     let backend = rule.action.target().and_then(|target| target.backend.clone());
@@ -376,7 +377,7 @@ fn definitions_name_what_is_read() {
 fn what_cannot_be_checked_does_not_fall_through_to_a_wider_rule() {
     let is_closed = |world: &World, door: &Door, host: &str, path: &str| {
         let asked = Asked { host, path, query: "", method: &Method::GET, headers: &HeaderMap::new() };
-        world.plan().tables.find(door, &asked).unwrap().action.target().is_none()
+        world.plan().tables.find(door, "shop", &asked).unwrap().action.target().is_none()
     };
     let (wide, admin) =
         (route("wide", &[], json!([{"backendRefs": to("web")}])), json!([{"path": {"value": "/admin"}}]));

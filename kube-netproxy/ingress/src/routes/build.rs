@@ -7,8 +7,9 @@ use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend}
 
 use super::{Found, Host, Route, Routes, Target, WideGuard};
 use crate::Backend;
-use crate::access::{self, Guard, Lookup, pattern_prefix};
+use crate::access::{self, Guard, Lookup, Lookups, pattern_prefix};
 use crate::gateway::written;
+use crate::ownership::{Owners, ingress_claims};
 use crate::problems::Problem;
 use crate::tuning::{PathPatterns, Tuning};
 
@@ -19,23 +20,28 @@ impl Routes {
         find: &dyn Fn(&str, &str) -> Found,
         users: Lookup<'_>,
     ) -> (Self, Vec<Vec<Problem>>) {
-        Self::build_with(ingresses, find, users, &mut PathPatterns::default())
+        let lookups = Lookups { find, users, destinations: &Arc::default() };
+        let (routes, problems) = Self::build_with(ingresses, &lookups, &mut PathPatterns::default());
+        let claims = ingresses.iter().flat_map(|ingress| ingress_claims(ingress)).collect();
+        (routes.owned_by(Arc::new(Owners::new(claims, Vec::new()))), problems)
     }
 
-    /// Builds them with the regular expressions of the last time.
+    /// Builds them with the regular expressions of the last time. They match nothing until they are [owned](Self::owned_by).
     pub(crate) fn build_with(
         ingresses: &[Arc<Ingress>],
-        find: &dyn Fn(&str, &str) -> Found,
-        users: Lookup<'_>,
+        lookups: &Lookups<'_>,
         patterns: &mut PathPatterns,
     ) -> (Self, Vec<Vec<Problem>>) {
         let (mut routes, mut all) = (Self::default(), Vec::new());
         for ingress in ingresses {
             let mut problems = Vec::new();
-            let guard = access::read(ingress, users, find, &mut problems);
+            let guard = access::read(ingress, lookups, &mut problems);
             let tuning = Tuning::read(ingress, &mut problems).map(Arc::new);
             routes.has_guards |= guard.is_some();
-            Reader { ingress, guard, tuning, patterns, find, problems: &mut problems }.add_to(&mut routes);
+            let (namespace, find) =
+                (ingress.metadata.namespace.as_deref().unwrap_or_default().into(), lookups.find);
+            Reader { ingress, namespace, guard, tuning, patterns, find, problems: &mut problems }
+                .add_to(&mut routes);
             all.push(problems);
         }
         for host in routes.hosts.values_mut() {
@@ -50,6 +56,7 @@ impl Routes {
 /// One Ingress while its rules are read.
 struct Reader<'r> {
     ingress: &'r Ingress,
+    namespace: Arc<str>,
     guard: Option<Arc<Guard>>,
     tuning: Option<Arc<Tuning>>,
     patterns: &'r mut PathPatterns,
@@ -63,13 +70,12 @@ impl Reader<'_> {
         let default = spec.default_backend.as_ref().and_then(|backend| self.target(backend));
         let rules = spec.rules.as_deref().unwrap_or_default();
         if rules.is_empty() {
-            let host = routes.hosts.entry(String::new()).or_default();
-            host.default = host.default.take().or_else(|| default.clone());
+            routes.hosts.entry(String::new()).or_default().defaults.extend(default.clone());
         }
         for rule in rules {
             let name = rule.host.as_deref().unwrap_or_default();
             let host = routes.hosts.entry(written(name)).or_default();
-            host.default = host.default.take().or_else(|| default.clone());
+            host.defaults.extend(default.clone());
             let paths = rule.http.as_ref().map(|http| http.paths.as_slice()).unwrap_or_default();
             // Such an Ingress is there to guard the paths of others, as the master of nginx's mergeable ones.
             if paths.is_empty() && default.is_none() && !name.is_empty() {
@@ -92,6 +98,15 @@ impl Reader<'_> {
         if let Some(prefix) = pattern_prefix(path).filter(|_| !exact && target.pattern.is_none()) {
             self.guard_all(host, prefix, path.len());
         }
+        // ingress-nginx matches such a path as a string, so its authors expect `/admin` to protect `/admin.php`.
+        let restricts = self.guard.as_ref().is_some_and(|guard| guard.restricts());
+        if restricts
+            && wanted.path_type == "ImplementationSpecific"
+            && target.pattern.is_none()
+            && !path.ends_with('/')
+        {
+            self.guard_all(host, path, path.len() - 1);
+        }
         let is_same = |other: &Route| {
             other.exact == exact && other.path.trim_end_matches('/') == path.trim_end_matches('/')
         };
@@ -106,6 +121,7 @@ impl Reader<'_> {
 
     fn guard_all(&self, host: &mut Host, prefix: &str, rank: usize) {
         host.guards.extend(self.guard.clone().map(|guard| WideGuard {
+            namespace: self.namespace.clone(),
             prefix: prefix.to_owned(),
             rank,
             guard,
@@ -114,20 +130,21 @@ impl Reader<'_> {
 
     /// A backend that is no Service is nothing that could be asked; with a guard it keeps its requests from other rules.
     fn target(&mut self, wanted: &IngressBackend) -> Option<Target> {
-        let namespace = self.ingress.metadata.namespace.as_deref().unwrap_or_default();
+        let namespace = self.namespace.clone();
         let guard = self.guard.clone();
         let Some(wanted) = &wanted.service else {
             self.problems
                 .push(Problem::new("UnsupportedBackend", "only Service backends are supported".to_owned()));
             return guard.is_some().then(|| Target {
+                namespace,
                 backend: Arc::default(),
                 guard,
                 tuning: None,
                 pattern: None,
             });
         };
-        let (service, slices) = (self.find)(namespace, &wanted.name);
-        let mut backend = Backend::of(namespace, wanted, service.as_deref(), &slices);
+        let (service, slices) = (self.find)(&namespace, &wanted.name);
+        let mut backend = Backend::of(&namespace, wanted, service.as_deref(), &slices);
         self.tuning.iter().for_each(|tuning| tuning.adjust(&mut backend));
         if !backend.has_port {
             let message = match service {
@@ -136,6 +153,12 @@ impl Reader<'_> {
             };
             self.problems.push(Problem::new("ServiceNotFound", message));
         }
-        Some(Target { backend: Arc::new(backend), guard, tuning: self.tuning.clone(), pattern: None })
+        Some(Target {
+            namespace,
+            backend: Arc::new(backend),
+            guard,
+            tuning: self.tuning.clone(),
+            pattern: None,
+        })
     }
 }
