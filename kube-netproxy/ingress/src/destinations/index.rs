@@ -73,7 +73,7 @@ pub(super) fn has_selector(service: &Service) -> bool {
     service.spec.as_ref().and_then(|spec| spec.selector.as_ref()).is_some_and(|selector| !selector.is_empty())
 }
 
-/// Whether somebody else than the EndpointSlice controller chose its addresses.
+/// Whether a slice is not managed by the EndpointSlice controller.
 pub(super) fn is_hand_written(slice: &EndpointSlice) -> bool {
     let manager = slice.labels().get("endpointslice.kubernetes.io/managed-by");
     manager.is_none_or(|manager| manager != "endpointslice-controller.k8s.io")

@@ -49,7 +49,7 @@ pub(crate) struct Plan {
     pub(crate) tables: Tables,
     /// The hosts of listeners and routes on the shared sockets.
     pub(crate) claims: Vec<Claim>,
-    /// Those for the shared socket.
+    /// The certificates of listeners on the shared socket.
     pub(crate) certificates: Vec<Certificate>,
     pub(crate) statuses: Vec<Write>,
     pub(crate) fronts: Vec<Front>,

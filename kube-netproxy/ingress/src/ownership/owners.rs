@@ -97,7 +97,7 @@ impl Owners {
         self.holders.get(name)?.first()
     }
 
-    /// Those whose names match a host, the most specific name first.
+    /// The holders whose names match a host, the most specific name first.
     fn holders<'a>(&'a self, host: &'a str) -> impl Iterator<Item = &'a Holder> {
         let all = names(host).filter_map(|name| self.holders.get(name)).flatten();
         all.filter(move |holder| holder.claim.matches(host))
@@ -118,7 +118,7 @@ impl Holder {
         self.claim.claimant.namespace == other.claimant.namespace || self.shares_with(other)
     }
 
-    /// Its rules, if they apply to a host of this owner. Ingresses share the hosts that nobody names.
+    /// The rules of this holder, if they apply to a host of `owner`. All Ingresses share the unnamed hosts.
     fn candidate(&self, owner: &Self) -> Option<Candidate<'_>> {
         if self.claim.name != owner.claim.name && !owner.trusts(&self.claim) {
             return None;
