@@ -70,7 +70,8 @@ pub trait Store: Send + Sync + Debug + 'static {
         Ok(None)
     }
 
-    /// Reclaims unused disk space without blocking other operations. Does nothing if there is none to reclaim.
+    /// Reclaims unused disk space without blocking other operations. The stores of this crate rewrite their files, so that none
+    /// holds a value that a compaction has removed.
     async fn defragment(&self) -> Result<()> {
         Ok(())
     }

@@ -128,7 +128,7 @@ pub trait Engine: Send + Debug + 'static {
     }
 
     /// Reclaims part of the unused disk space and returns whether there is more to do. Commits may be interleaved. The
-    /// default does nothing, as does an engine with nothing to reclaim. Errors are treated like those of a commit.
+    /// default does nothing. When the engines of this crate are done, no file holds a value deleted before. Errors are treated like those of a commit.
     #[doc(alias = "defragment")]
     fn shrink(&mut self) -> io::Result<bool> {
         Ok(false)

@@ -11,6 +11,7 @@ mod farewell;
 mod inputs;
 mod install;
 mod reading;
+mod removal;
 mod ticks;
 
 use std::collections::BTreeSet;
@@ -24,6 +25,7 @@ use self::farewell::Farewell;
 pub(super) use self::farewell::removed;
 use self::inputs::{Proposals, Staged};
 use self::install::{Install, Litter};
+use self::removal::RemovalReports;
 use super::command::Answer;
 use super::log::Log;
 use super::members::Members;
@@ -84,8 +86,11 @@ pub(crate) struct Core {
     sweeping: bool,
     /// What is applied should become durable even if nothing else has to.
     flush: bool,
+    /// Whether the next batch drops all applied entries, instead of keeping some for members that lag.
+    drop_applied: bool,
     quiet_ticks: usize,
-    /// Another member said that this one was removed.
+    removal_reports: RemovalReports,
+    /// Whether it has accepted its peers' reports that it was removed.
     told_removed: bool,
     /// What a leader that was removed still has to say.
     farewell: Option<Farewell>,
@@ -173,7 +178,9 @@ impl Core {
             checkpointed: now,
             sweeping: true,
             flush: false,
+            drop_applied: false,
             quiet_ticks: 0,
+            removal_reports: RemovalReports::default(),
             told_removed: false,
             farewell: None,
             #[cfg(any(test, feature = "testing"))]
@@ -285,15 +292,22 @@ impl Core {
             && !self.wants_flush(state)
     }
 
-    /// Makes what is applied durable with the next work, even if nothing else has to be.
-    pub(crate) fn flush(&mut self) {
-        self.flush = true;
+    /// Makes what is applied durable with the next work, and drops the applied entries: they hold values that a compaction has
+    /// removed from the store.
+    pub(crate) fn flush_and_truncate(&mut self) {
+        (self.flush, self.drop_applied) = (true, true);
+    }
+
+    /// Whether a compaction is being carried out, and nothing holds that up.
+    pub(crate) fn is_sweeping(&self) -> bool {
+        self.sweeping && self.transfers.is_empty() && self.install.is_none() && !self.has_left()
     }
 
     fn wants_flush(&self, state: &State) -> bool {
         let behind = self.applied().index - self.durable;
         let sweep = self.sweeping && state.has_changes();
-        (behind > 0 || state.has_changes()) && (self.flush || sweep || behind > APPLIED_BACKLOG)
+        let is_due = self.flush || sweep || behind > APPLIED_BACKLOG;
+        self.drop_applied || ((behind > 0 || state.has_changes()) && is_due)
     }
 
     /// Writes entries to the log.
@@ -316,7 +330,8 @@ impl Core {
         log.hard = hard;
         record::put_applied(batch, &log.applied);
         self.durable = log.applied.at.index;
-        let gone = log.truncate(self.durable, self.config.keep_entries, self.config.keep_bytes);
+        let keep = if std::mem::take(&mut self.drop_applied) { 0 } else { self.config.keep_entries };
+        let gone = log.truncate(self.durable, keep, self.config.keep_bytes);
         if !gone.is_empty() {
             record::put_truncated(batch, log.truncated());
             gone.for_each(|index| record::delete_entry(batch, index));
@@ -327,7 +342,7 @@ impl Core {
 
     /// Frees what compaction made unreachable, once nothing of it is still to be written and no snapshot is read from it.
     fn sweep(&mut self, state: &mut State) {
-        if self.sweeping && !state.has_changes() && self.transfers.is_empty() && self.install.is_none() {
+        if self.is_sweeping() && !state.has_changes() {
             self.sweeping = !state.sweep(SWEEP);
         }
     }

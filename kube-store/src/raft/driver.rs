@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
+use super::MemberChange;
 use super::command::{Answer, Command};
 use super::core::{Core, Outgoing, Work, removed};
 use super::{RaftStatus, Transport};
@@ -40,8 +41,8 @@ pub(super) enum Input {
     Transfer(u64),
     /// Give back space on the disk, and say when that is done.
     Defragment(oneshot::Sender<Result<()>>),
-    /// Another member says that the group has removed this one.
-    Removed,
+    /// This peer says that the group has removed this member.
+    Removed(Option<u64>),
 }
 
 /// What a task tells all the time.
@@ -178,7 +179,13 @@ impl Task {
                         calls.flushes = FLUSHES;
                         calls.defragments.push(caller);
                     }
-                    Input::Removed => core.was_removed(),
+                    Input::Removed(peer) => {
+                        core.report_removal(peer);
+                        if let Some(command) = peer.and_then(|peer| expulsion(core, peer)) {
+                            core.propose(calls.next, &command, state, now);
+                            core.cancel(calls.next);
+                        }
+                    }
                 }
             }
         });
@@ -255,8 +262,8 @@ impl Task {
             return Ok(());
         }
         if let Some(left) = self.calls.flushes.checked_sub(1) {
-            self.calls.flushes = left;
-            self.core.flush();
+            self.calls.flushes = if self.core.is_sweeping() { FLUSHES } else { left };
+            self.core.flush_and_truncate();
             return Ok(());
         }
         let mut engine = self.engine.take().ok_or_else(Error::closed)?;
@@ -280,4 +287,16 @@ impl Task {
             }
         }
     }
+}
+
+/// What a leader proposes against a member that takes it for removed. If the report is true, the proposal never commits; if it
+/// commits, that member has left the group, and must not be believed when the leader is away.
+fn expulsion(core: &Core, peer: u64) -> Option<Command> {
+    (core.is_leader() && core.members().all.contains_key(&peer)).then(|| {
+        tracing::error!(
+            member = %format_args!("{peer:x}"),
+            "a member says that the leader was removed, as it does after a forced new cluster: removing that member"
+        );
+        Command::Members(vec![MemberChange::Remove(peer)])
+    })
 }

@@ -39,10 +39,16 @@ impl Inbox {
         let _ = self.0.try_send(Input::Frame(frame));
     }
 
-    /// Reports that the group has removed the member, which then stops. Only trust this information from another
-    /// member.
+    /// Like [`Inbox::removed_by`], for a transport that cannot name the peer.
     pub fn removed(&self) {
-        let _ = self.0.try_send(Input::Removed);
+        let _ = self.0.try_send(Input::Removed(None));
+    }
+
+    /// Passes on a peer's report that the group has removed the member. The member stops if the peers that report it leave no
+    /// quorum, or if it finds no leader for four election timeouts. A group that has a quorum removes that peer instead: it has
+    /// been [forced](super::force_new_cluster) into a cluster of its own.
+    pub fn removed_by(&self, peer: u64) {
+        let _ = self.0.try_send(Input::Removed(Some(peer)));
     }
 }
 

@@ -205,11 +205,40 @@ async fn gives_back_space(store: Arc<dyn Store>) {
     };
     let (given, ()) = tokio::join!(store.defragment(), writing);
     given.unwrap();
-    // It is done, so there is nothing more to do.
     store.defragment().await.unwrap();
     let after = store.status().await.unwrap();
     assert!(after.bytes_on_disk < before.bytes_on_disk / 4, "{after:?} after {before:?}");
     assert_eq!(store.get("0").await.unwrap().unwrap().value.len(), 20_000);
+}
+
+/// With `writes` enough for segment files to be reused, or too few for their space to matter.
+async fn erases_compacted_values(store: &dyn Store, dir: &std::path::Path, writes: usize) {
+    const SECRET: &str = "plain text password";
+    let is_on_disk = || {
+        let mut files = dir.read_dir().unwrap().filter_map(|file| std::fs::read(file.unwrap().path()).ok());
+        files.any(|bytes| String::from_utf8_lossy(&bytes).contains(SECRET))
+    };
+    for _ in 0..writes {
+        store.compact(store.put("secret", SECRET.repeat(1000)).await.unwrap()).await.unwrap();
+    }
+    store.compact(store.put("secret", "encrypted").await.unwrap()).await.unwrap();
+    assert!(is_on_disk());
+    store.defragment().await.unwrap();
+    assert!(!is_on_disk(), "after {writes} writes");
+    assert_eq!(store.get("secret").await.unwrap().unwrap().value, "encrypted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn defragmenting_erases_compacted_values_from_all_files() {
+    for writes in [1, 500] {
+        let (alone, member) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let store = EmbeddedStore::open(alone.path(), Config::default()).await.unwrap();
+        erases_compacted_values(&store, alone.path(), writes).await;
+        let (engine, transport) =
+            (LogEngine::open(member.path()).unwrap(), LocalNetwork::default().transport(1));
+        let store = RaftStore::open(engine, RaftConfig::single(), transport).await.unwrap();
+        erases_compacted_values(&store, member.path(), writes).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -123,13 +123,43 @@ async fn a_member_knows_its_group_once_it_is_open() {
 
 /// The change may reach it after the word of another member, or never.
 #[tokio::test(start_paused = true)]
-async fn a_member_that_hears_of_its_removal_says_so_at_its_end() {
+async fn removal_report_stops_a_member_without_a_leader() {
     let group = Group::new(3).await;
     let member = group.member(2);
+    group.network.cut_off(&[2]);
     member.inbox().removed();
     let status = member.wait_for(|status| !status.removed.is_empty()).await.unwrap();
     assert_eq!((status.removed, status.members.len()), (vec![2], 3));
     assert!(member.wait_for(|_| false).await.is_err(), "it ends");
+}
+
+#[tokio::test(start_paused = true)]
+async fn removal_report_of_one_peer_does_not_stop_a_quorum() {
+    let mut group = Group::new(3).await;
+    group.members.pop().unwrap().close().await;
+    group.member(1).put("a", "1").await.unwrap();
+    group.members.iter().for_each(|member| member.inbox().removed_by(3));
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    group.member(2).put("a", "2").await.unwrap();
+    assert!(
+        group.members.iter().all(|member| member.raft_status().removed == [3]),
+        "the peer is removed instead"
+    );
+
+    // Its report no longer counts, also when the others have no quorum for a while.
+    group.network.cut_off(&[2]);
+    group.member(1).inbox().removed_by(3);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(group.member(1).raft_status().removed, [3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn removal_reports_of_a_majority_stop_a_member() {
+    let group = Group::new(3).await;
+    let follower = group.member(group.leader().await % 3 + 1);
+    (1..=3).filter(|id| *id != follower.id()).for_each(|peer| follower.inbox().removed_by(peer));
+    let stopped = tokio::time::timeout(follower.election_timeout(), follower.wait_for(|_| false)).await;
+    assert!(stopped.unwrap().is_err());
 }
 
 #[tokio::test(start_paused = true)]

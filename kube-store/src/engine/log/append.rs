@@ -120,7 +120,7 @@ impl LogEngine {
         let half = self.extents.get(&self.current).is_some_and(|extent| extent.end > extent.capacity / 2);
         if half && self.preparing.is_none() {
             let (next, capacity) = (self.next()?, self.capacity(0));
-            let (disk, retired) = (self.disk.clone(), self.retired.take());
+            let (disk, retired) = (self.disk.clone(), self.retired.take_if(|_| self.shrinking.is_none()));
             self.preparing = Some(Preparing::start(disk, next, capacity, retired)?);
         }
         Ok(())

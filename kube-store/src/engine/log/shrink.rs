@@ -1,8 +1,10 @@
-//! Giving back space: moving what is needed out of all segments but new ones, whatever it costs.
+//! Defragmentation: moves what is needed into new files, whatever it costs, so that no file keeps a value that was deleted before.
+//! A reused file would keep its old bytes behind the last frame, so none is reused meanwhile.
 
 use std::io;
 
 use super::LogEngine;
+use super::append::Preparing;
 use super::clean::PACE;
 use crate::engine::Batch;
 
@@ -13,15 +15,7 @@ impl LogEngine {
     /// Does a part of it; answers whether there is more to do.
     pub(super) fn shrink_more(&mut self) -> io::Result<bool> {
         if self.shrinking.is_none() {
-            let needed = self.directory.bytes();
-            // A little is not worth moving everything.
-            if self.used() <= needed + needed / 8 + u64::from(self.sizes.least / 16) {
-                return Ok(false);
-            }
-            // Taken together with what the current segment holds, which is followed by a new one.
-            let last = self.current;
-            self.guarded(|log| log.roll(0))?;
-            self.shrinking = Some(last);
+            self.guarded(Self::begin_shrinking)?;
         }
         // What is moved at once is little beside a segment, or much would be left empty at the ends of these.
         let capacity = self.extents.get(&self.current).map_or(0, |extent| extent.capacity as usize);
@@ -35,5 +29,13 @@ impl LogEngine {
             self.disk.remove(spare)?;
         }
         Ok(false)
+    }
+
+    /// Goes on in a new file, and marks all before it to be emptied.
+    fn begin_shrinking(&mut self) -> io::Result<()> {
+        // The prepared segment may be a reused file. Whether or not it was made, the new one takes its name.
+        drop(self.preparing.take().map(Preparing::finish));
+        self.shrinking = Some(self.current);
+        self.roll(0).inspect_err(|_| self.shrinking = None)
     }
 }

@@ -128,11 +128,6 @@ impl Core {
         self.set_timeout();
     }
 
-    /// Another member says that the group has removed this one: it cannot hear of that in the log, for nobody sends it any.
-    pub(crate) fn was_removed(&mut self) {
-        self.told_removed = true;
-    }
-
     /// Takes a frame. One that is damaged or makes no sense is dropped, as if it had been lost.
     pub(crate) fn step(&mut self, frame: Bytes, state: &mut State, now: Instant) {
         match Frame::decode(frame, self.config.cluster) {

@@ -79,6 +79,7 @@ impl Core {
     pub(super) fn after_message(&mut self, of_leader: bool, term: u64) {
         if of_leader && term == self.node.raft.term {
             self.lease.heard();
+            self.removal_reports.heard_from_leader();
         }
         if self.node.raft.lead_transferee.is_some() {
             self.lease.hand_over(self.node.raft.term);

@@ -26,6 +26,7 @@ impl Core {
         }
         self.node.tick();
         self.lease.tick();
+        self.tick_removal_reports();
         self.set_timeout();
         let patience = self.config.election_ticks;
         self.reads.tick(patience);

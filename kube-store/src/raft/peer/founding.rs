@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use sha2::{Digest, Sha256};
+use tokio::time::timeout;
 use tonic::{Code, Request};
 
 use super::dial::{PeerTls, dial};
@@ -68,20 +70,35 @@ async fn ask(url: &str, tls: Option<&PeerTls>) -> Result<(u64, Vec<MemberInfo>)>
     Ok((answer.group, answer.members.into_iter().map(from_wire).collect()))
 }
 
-/// Whether one of `peers` says that member `id` of `cluster` was removed. Ask before the member starts: removed members that
-/// return together would elect a leader among themselves until they hear of it. Peers that are silent for a second say nothing.
+/// Whether `peers` say that member `id` of `cluster` was removed: one does, and those that accept it are no quorum with it. Ask
+/// before the member starts: removed members that return together would elect a leader among themselves. Peers that are silent for a
+/// second say nothing.
 pub async fn was_removed(cluster: u64, id: u64, peers: &[MemberInfo], tls: Option<&PeerTls>) -> bool {
-    let says_so = async |url: &String| {
-        let mut request = Request::new(futures::stream::empty::<pb::Frames>());
-        for (name, number) in [(GROUP, cluster), (MEMBER, id)] {
-            request.metadata_mut().insert(name, format!("{number:x}").parse().ok()?);
-        }
-        let refusal = PeerClient::new(dial(url, tls).await.ok()?).messages(request).await.err()?;
-        Some(refusal.code() == Code::PermissionDenied && refusal.message() == REMOVED)
+    let ask = async |peer: &MemberInfo| {
+        let urls = peer.peer_urls.iter();
+        let answers = urls.map(|url| timeout(Duration::from_secs(1), says_removed(url, cluster, id, tls)));
+        join_all(answers).await.into_iter().find_map(|answer| answer.ok().flatten())
     };
     let mut asked = Vec::new();
-    for url in peers.iter().filter(|peer| peer.id != id).flat_map(|peer| &peer.peer_urls) {
-        asked.push(tokio::time::timeout(Duration::from_secs(1), says_so(url)));
+    for peer in peers {
+        asked.push(async move { if peer.id == id { Some(false) } else { ask(peer).await } });
     }
-    futures::future::join_all(asked).await.contains(&Ok(Some(true)))
+    let answers = join_all(asked).await;
+    let voters = peers.iter().zip(&answers).filter(|(peer, _)| !peer.learner);
+    let accepting = voters.clone().filter(|(_, answer)| **answer == Some(false)).count();
+    answers.contains(&Some(true)) && accepting <= voters.count() / 2
+}
+
+/// `None` if the peer cannot be reached, or belongs to another cluster.
+async fn says_removed(url: &str, cluster: u64, id: u64, tls: Option<&PeerTls>) -> Option<bool> {
+    let mut request = Request::new(futures::stream::empty::<pb::Frames>());
+    for (name, number) in [(GROUP, cluster), (MEMBER, id)] {
+        request.metadata_mut().insert(name, format!("{number:x}").parse().ok()?);
+    }
+    match PeerClient::new(dial(url, tls).await.ok()?).messages(request).await {
+        Ok(_) => Some(false),
+        Err(refusal) => {
+            (refusal.code() == Code::PermissionDenied && refusal.message() == REMOVED).then_some(true)
+        }
+    }
 }

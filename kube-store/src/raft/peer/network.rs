@@ -219,7 +219,7 @@ impl Sender {
         let reason = ended.message();
         if ended.code() == Code::PermissionDenied && reason == REMOVED {
             if let Some(inbox) = self.inbox.get() {
-                inbox.removed();
+                inbox.removed_by(self.to);
             }
         } else if matches!(ended.code(), Code::PermissionDenied | Code::FailedPrecondition) {
             tracing::error!(member = self.to, url, reason, "Raft peer rejected this member");
