@@ -15,6 +15,9 @@ pub struct Config {
     /// GiB.
     #[doc(alias = "quota-backend-bytes")]
     pub quota_bytes: u64,
+    /// Room beyond the quota, in bytes, for puts that overwrite a key and grow it by at most 1 KiB. With it a full store still takes
+    /// heartbeats, and the updates with which a deletion may begin. Default 0, as in etcd.
+    pub quota_reserve_bytes: u64,
     /// How many bytes of keys and values a watcher takes from the shared history at once, and thus the most that it
     /// buffers for a slow reader. Default 1 MiB.
     pub watch_batch_bytes: usize,
@@ -54,6 +57,7 @@ impl Default for Config {
             max_request_bytes: 3 * 512 * 1024,
             max_txn_ops: 128,
             quota_bytes: 8 << 30,
+            quota_reserve_bytes: 0,
             watch_batch_bytes: 1 << 20,
             progress_interval: Duration::from_secs(600),
             auto_compaction: AutoCompaction::Age(Duration::from_secs(300)),

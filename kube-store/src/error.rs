@@ -36,11 +36,11 @@ pub enum Error {
     Precondition(#[from] Precondition),
     /// The quota is exceeded: puts are rejected until keys are deleted and history is compacted. Reads, deletes and
     /// compaction still work.
-    #[error("no space: {used} of {quota} bytes are used")]
+    #[error("no space: {}", usage(*used, *quota))]
     NoSpace {
         /// Bytes used by keys, values and retained history.
         used: u64,
-        /// Configured limit.
+        /// Configured limit; 0, like `used`, from an etcd server, which reports neither.
         quota: u64,
     },
     /// This member is not the leader: send the request to another one.
@@ -144,6 +144,14 @@ pub enum Precondition {
     /// The change would leave the group without voting members.
     #[error("membership change would remove the last voter")]
     LastVoter,
+}
+
+fn usage(used: u64, quota: u64) -> String {
+    let usage = match quota {
+        0 => "etcd's database space is exceeded".to_owned(),
+        _ => format!("{used} of {quota} bytes are used"),
+    };
+    format!("{usage}; delete objects or raise the store's quota")
 }
 
 impl Error {

@@ -271,9 +271,9 @@ impl Store for Driver {
         if request.is_read_only() {
             return self.shared.state.read().read(request);
         }
-        let quota = self.shared.config.quota_bytes;
+        let config = &self.shared.config;
         self.shared
-            .write(|state| state.check_space(&request, quota).and_then(|()| state.apply(request)))
+            .write(|state| state.check_space(&request, config).and_then(|()| state.apply(request)))
             .await
     }
 

@@ -71,7 +71,7 @@ impl Driver {
 
     /// Refuses puts when the store is full.
     pub(crate) fn check_space(&self, request: &TxnRequest) -> Result<()> {
-        self.shared.state.read().check_space(request, self.shared.config.quota_bytes)
+        self.shared.state.read().check_space(request, &self.shared.config)
     }
 
     /// Refuses new records when the store is full.

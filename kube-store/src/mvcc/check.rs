@@ -35,14 +35,31 @@ pub(crate) fn check_txn(request: &TxnRequest, config: &Config) -> Checked {
     Ok(())
 }
 
+/// The most that a put may add to a value when it uses the quota's reserve.
+const SMALL_GROWTH: usize = 1 << 10;
+
 impl State {
     /// Refuses puts for which there is no space; deletes go on.
-    pub(crate) fn check_space(&self, request: &TxnRequest, quota: u64) -> Result<(), Error> {
-        let growth = growth(&request.success, &request.failure);
-        if growth > 0 && self.bytes.saturating_add(growth) > quota {
+    pub(crate) fn check_space(&self, request: &TxnRequest, config: &Config) -> Result<(), Error> {
+        let (growth, quota) = (growth(&request.success, &request.failure), config.quota_bytes);
+        let excess = self.bytes.saturating_add(growth).saturating_sub(quota);
+        if growth > 0 && excess > 0 && (excess > config.quota_reserve_bytes || !self.only_overwrites(request))
+        {
             return Err(Error::NoSpace { used: self.bytes, quota });
         }
         Ok(())
+    }
+
+    /// Whether each put replaces a value with one that is little larger.
+    fn only_overwrites(&self, request: &TxnRequest) -> bool {
+        request.success.iter().chain(&request.failure).all(|op| match op {
+            Op::Put(put) => {
+                let current = self.at(&put.key, self.head()).filter(|version| version.is_live());
+                current.is_some_and(|old| growth_of(op) <= old.cost(&put.key) + SMALL_GROWTH as u64)
+            }
+            Op::Txn(txn) => self.only_overwrites(txn),
+            Op::Range(_) | Op::Delete(_) => true,
+        })
     }
 }
 

@@ -173,3 +173,19 @@ async fn limits_hold() {
     store.compact(revision).await.unwrap();
     store.put("k", "1").await.unwrap();
 }
+
+#[tokio::test]
+async fn quota_reserve_takes_only_overwrites_that_grow_little() {
+    let store = store(Config { quota_bytes: 10_700, quota_reserve_bytes: 15_000, ..Config::default() });
+    store.put("large", vec![0; 10_000]).await.unwrap();
+    store.put("lease", "1").await.unwrap();
+    for (key, bytes, fits) in [
+        ("new", 1, false),
+        ("lease", 2000, false),
+        ("lease", 500, true),
+        ("large", 10_100, true),
+        ("large", 10_100, false),
+    ] {
+        assert_eq!(store.put(key, vec![0; bytes]).await.is_ok(), fits, "{key} with {bytes} bytes");
+    }
+}

@@ -25,7 +25,14 @@ impl Turns {
         let turn = TxnRequest::of([Op::Put(PutRequest::new(KEY, self.revision.to_string()))])
             .when(Compare::key(KEY, CompareTarget::Version(self.taken), CompareOp::Equal))
             .or_else(RangeRequest::key(KEY));
-        let response = store.txn(turn).await?;
+        let response = match store.txn(turn).await {
+            // A full store refuses the turn, and needs the compaction most.
+            Err(Error::NoSpace { .. }) => {
+                let before = std::mem::replace(&mut self.revision, store.head().await?);
+                return compact(store, before).await;
+            }
+            response => response?,
+        };
         let before = std::mem::replace(&mut self.revision, response.revision);
         if !response.succeeded {
             if let Some(OpResult::Range(found)) = response.results.first() {
@@ -34,14 +41,18 @@ impl Turns {
             return Ok(None);
         }
         self.taken += 1;
-        if before == 0 {
-            return Ok(None);
-        }
-        match store.compact(before).await {
-            // By hand, perhaps.
-            Ok(()) | Err(Error::Compacted { .. }) => Ok(Some(before)),
-            Err(error) => Err(error),
-        }
+        compact(store, before).await
+    }
+}
+
+async fn compact(store: &impl Store, revision: Revision) -> Result<Option<Revision>> {
+    if revision == 0 {
+        return Ok(None);
+    }
+    match store.compact(revision).await {
+        // By hand, perhaps.
+        Ok(()) | Err(Error::Compacted { .. }) => Ok(Some(revision)),
+        Err(error) => Err(error),
     }
 }
 
@@ -66,6 +77,19 @@ impl EtcdStore {
 mod tests {
     use super::*;
     use crate::{MemoryStore, StoreExt};
+
+    #[tokio::test]
+    async fn store_at_its_quota_is_compacted() {
+        let config = crate::Config { quota_bytes: 4000, ..crate::Config::default() };
+        let (store, mut turns) = (MemoryStore::with_config(config).unwrap(), Turns::default());
+        for _ in 0..20 {
+            let _ = store.put("a", "").await;
+        }
+        assert!(store.put("a", "").await.is_err());
+        assert_eq!(turns.take(&store).await.unwrap(), None);
+        assert!(turns.take(&store).await.unwrap().is_some());
+        store.put("a", "").await.unwrap();
+    }
 
     #[tokio::test]
     async fn one_of_two_compacts_and_the_other_takes_over() {

@@ -20,6 +20,8 @@ const BUCKET: &[u8] = b"alarm/";
 pub(super) struct Alarms {
     store: Arc<dyn Store>,
     member: u64,
+    /// Whether `NOSPACE` rejects puts.
+    blocks_puts: bool,
     raised: RwLock<Option<Raised>>,
 }
 
@@ -31,8 +33,8 @@ struct Raised {
 }
 
 impl Alarms {
-    pub(super) fn new(store: Arc<dyn Store>, member: u64) -> Self {
-        Self { store, member, raised: RwLock::default() }
+    pub(super) fn new(store: Arc<dyn Store>, member: u64, blocks_puts: bool) -> Self {
+        Self { store, member, blocks_puts, raised: RwLock::default() }
     }
 
     /// The alarms of a kind, or all.
@@ -69,12 +71,13 @@ impl Alarms {
         if is(AlarmType::Corrupt) {
             return Err(Status::data_loss("etcdserver: corrupt cluster"));
         }
-        if puts && is(AlarmType::Nospace) { Err(no_space()) } else { Ok(()) }
+        if puts && self.blocks_puts && is(AlarmType::Nospace) { Err(no_space()) } else { Ok(()) }
     }
 
     /// Notes that the store is full.
     pub(super) async fn no_space(&self) -> Result<(), Status> {
-        self.raise(AlarmMember { member_id: self.member, alarm: AlarmType::Nospace.into() }).await
+        let alarm = AlarmMember { member_id: self.member, alarm: AlarmType::Nospace.into() };
+        if self.list(AlarmType::Nospace).await?.contains(&alarm) { Ok(()) } else { self.raise(alarm).await }
     }
 
     async fn set(&self, member: &AlarmMember, raised: bool) -> Result<(), Status> {

@@ -51,6 +51,9 @@ pub struct ServerConfig {
     pub max_request_bytes: usize,
     /// The quota that `status` reports, in bytes; the store enforces its own. Default 8 GiB.
     pub quota_bytes: u64,
+    /// Whether a `NOSPACE` alarm rejects all puts until it is disarmed. If not, it only reports that the store was full, and the
+    /// store's own quota decides. Default true, as in etcd.
+    pub space_alarm_blocks_puts: bool,
     /// The bcrypt cost of password hashes (log2 of the rounds), from 4 to 31. Default 10, as in etcd.
     pub bcrypt_cost: u32,
     /// TTL of an auth token, counted from its last use. Default 5 minutes, as in etcd.
@@ -97,6 +100,7 @@ impl Default for ServerConfig {
             max_txn_ops: 128,
             max_request_bytes: 3 << 19,
             quota_bytes: 8 << 30,
+            space_alarm_blocks_puts: true,
             bcrypt_cost: 10,
             token_ttl: Duration::from_secs(300),
             json_web_tokens: None,
@@ -171,7 +175,8 @@ impl Default for ServerConfig {
 ///   a later auth revision may read.
 /// - The quota counts the space in use, not the database size, so deleting and compacting frees space, once the alarm
 ///   is disarmed, without defragmentation. `dbSize` can exceed the quota, since it includes reclaimable space and the
-///   Raft log: to monitor the quota use `dbSizeInUse`, which never exceeds it by more than the auth records.
+///   Raft log: to monitor the quota use `dbSizeInUse`, which never exceeds it by more than the auth records and
+///   the [reserve](crate::Config::quota_reserve_bytes).
 /// - `status` reports version 3.5.21, and the sizes of the store's own engine.
 ///
 /// # Metrics
@@ -251,7 +256,7 @@ impl EtcdServer {
         Self {
             group,
             auth: Arc::new(Auth::new(store.clone(), auth)),
-            alarms: Arc::new(Alarms::new(store.clone(), member)),
+            alarms: Arc::new(Alarms::new(store.clone(), member, config.space_alarm_blocks_puts)),
             metrics,
             feeds: Arc::default(),
             certified: Certified::default(),
