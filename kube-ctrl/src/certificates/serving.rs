@@ -1,6 +1,7 @@
 //! Who may serve as a node.
 
 mod holders;
+mod reserved;
 #[cfg(test)]
 mod tests;
 
@@ -11,8 +12,9 @@ use crate::{Error, Result};
 use holders::{Holders, ips, read};
 use jiff::Timestamp;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
-use k8s_openapi::api::core::v1::{Endpoints, Node, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Node, Service};
 use kube::api::Api;
+use reserved::Reserved;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -27,7 +29,7 @@ use x509_parser::prelude::FromDer;
 /// Node object that no older Node has. Names of type `Hostname`, `InternalDNS` and `ExternalDNS` count only if they
 /// extend the node's name (`n1.example.internal` for `n1`), because a kubelet reports its own addresses. The
 /// certificate is signed by the cluster CA, so it must not allow impersonation: a CSR that names the API server, a
-/// Service or its load balancer, or that comes from the API server's machine, needs manual approval, as does any other
+/// Service, its load balancer or a [reserved](Self::reserving) name, or that comes from the API server's machine, needs manual approval, as does any other
 /// that does not match.
 #[derive(Debug)]
 pub struct ServingApprover {
@@ -35,13 +37,48 @@ pub struct ServingApprover {
     requests: Informer<Csr>,
     nodes: Informer<Node>,
     services: Informer<Service>,
+    reserved: Reserved,
+    /// A ConfigMap with further reserved names.
+    reserved_in: Option<Key>,
 }
 
 impl ServingApprover {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (requests, nodes, services) = (informers.get(), informers.get(), informers.get());
-        Self { informers: informers.clone(), requests, nodes, services }
+        Self {
+            informers: informers.clone(),
+            requests,
+            nodes,
+            services,
+            reserved: Reserved::default(),
+            reserved_in: None,
+        }
+    }
+
+    /// Leaves CSRs for these DNS names, wildcards, IP addresses and CIDRs to manual approval. Pass every further name in the API
+    /// server's certificate, such as a load balancer's or a virtual IP.
+    #[must_use]
+    pub fn reserving(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.reserved.0.extend(names.into_iter().map(Into::into));
+        self
+    }
+
+    /// Also [reserves](Self::reserving) the whitespace-separated names in all values of a ConfigMap, if that exists. It is read for
+    /// each CSR, and nothing is approved while the read fails.
+    #[must_use]
+    pub fn reserving_from(self, namespace: &str, name: &str) -> Self {
+        Self { reserved_in: Some(Key::new(namespace, name)), ..self }
+    }
+
+    async fn reserved(&self) -> Result<Reserved> {
+        let mut reserved = self.reserved.clone();
+        if let Some(key) = &self.reserved_in {
+            let maps = Api::<ConfigMap>::namespaced(self.informers.client(), &key.namespace);
+            let data = maps.get_opt(&key.name).await?.and_then(|map| map.data).unwrap_or_default();
+            reserved.0.extend(data.values().flat_map(|names| names.split_whitespace()).map(str::to_owned));
+        }
+        Ok(reserved)
     }
 
     /// The addresses at which clients look for the API server.
@@ -85,10 +122,10 @@ impl Reconcile for ServingApprover {
         let node = self.nodes.get(&Key::cluster(name));
         let node =
             node.ok_or_else(|| Error::Pending(format!("node {name} is not in the informer cache yet")))?;
-        let servers = self.servers().await?;
+        let (servers, reserved) = (self.servers().await?, self.reserved().await?);
         let (nodes, services) = (self.nodes.list(), self.services.list());
         // Its addresses may be known later.
-        refusal(&request, &node, Holders { nodes: &nodes, services: &services }, &servers)
+        refusal(&request, &node, Holders { nodes: &nodes, services: &services }, &servers, &reserved)
             .map_or(Ok(()), |why| Err(Error::Pending(format!("CSR {key} needs manual approval: {why}"))))?;
         Ok(Some(Answer { request, subresource: "approval", status: json!(null) }))
     }
@@ -107,7 +144,13 @@ fn requester(request: &Csr) -> Option<&str> {
 }
 
 /// Why this is not the node's own name and addresses, and nobody else's.
-fn refusal(request: &Csr, node: &Node, holders: Holders<'_>, servers: &BTreeSet<IpAddr>) -> Option<String> {
+fn refusal(
+    request: &Csr,
+    node: &Node,
+    holders: Holders<'_>,
+    servers: &BTreeSet<IpAddr>,
+    reserved: &Reserved,
+) -> Option<String> {
     let usages = request.spec.usages.as_deref().unwrap_or_default();
     let Some(asked) = Request::read(&request.spec.request.0) else {
         return Some("the CSR cannot be parsed".into());
@@ -126,6 +169,10 @@ fn refusal(request: &Csr, node: &Node, holders: Holders<'_>, servers: &BTreeSet<
         return Some("the subject alternative names cannot be parsed".into());
     };
     names.general_names.iter().find_map(|asked| match asked {
+        GeneralName::DNSName(name) if reserved.has_name(name) => Some(format!("{name} is reserved")),
+        GeneralName::IPAddress(bytes) if let Some(ip) = ip(bytes).filter(|ip| reserved.has_ip(*ip)) => {
+            Some(format!("{ip} is reserved"))
+        }
         GeneralName::DNSName(asked) => holders.doubt_name(asked, node),
         GeneralName::IPAddress(bytes) => ip(bytes)
             .map_or(Some("an IP address SAN cannot be parsed".into()), |ip| holders.doubt_ip(ip, node)),

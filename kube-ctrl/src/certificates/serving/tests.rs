@@ -40,7 +40,7 @@ fn check(
     expected: Option<&str>,
 ) {
     let servers = servers.iter().filter_map(|ip| read(ip)).collect();
-    let found = refusal(&csr(common_name, names), node, holders, &servers);
+    let found = refusal(&csr(common_name, names), node, holders, &servers, &Reserved::default());
     let is_expected = match (&found, expected) {
         (Some(found), Some(expected)) => found.contains(expected),
         (found, expected) => found.is_none() && expected.is_none(),
@@ -132,8 +132,38 @@ fn security_32_nobody_passes_for_the_api_server() {
     let mut other = csr("system:node:kubernetes", &["kubernetes"]);
     other.spec.username = Some("system:node:kubernetes".into());
     let node = node("kubernetes", "2026-01-02T00:00:00Z", &["192.0.2.9"]);
-    let found = refusal(&other, &node, Holders { nodes: &[], services: &[] }, &BTreeSet::new());
+    let found =
+        refusal(&other, &node, Holders { nodes: &[], services: &[] }, &BTreeSet::new(), &Reserved::default());
     assert!(found.is_some_and(|why| why.contains("own name")));
+}
+
+#[test]
+fn serving_certificate_for_a_reserved_name_needs_manual_approval() {
+    let addresses = [
+        "192.0.2.2",
+        "192.0.2.101",
+        "10.96.0.10",
+        "Hostname=two.api.test",
+        "Hostname=two.lb.test",
+        "Hostname=two.lan",
+    ];
+    let two = node("two", "2026-01-02T00:00:00Z", &addresses);
+    let reserved =
+        Reserved(["192.0.2.101", "10.96.0.0/12", "TWO.api.test", "*.lb.test"].map(String::from).into());
+    let is_approved = |asked: &&str| {
+        let request = csr("system:node:two", &["two", asked]);
+        refusal(&request, &two, Holders { nodes: &[], services: &[] }, &BTreeSet::new(), &reserved).is_none()
+    };
+    let asked = [
+        "192.0.2.2",
+        "192.0.2.101",
+        "::ffff:192.0.2.101",
+        "10.96.0.10",
+        "two.api.test",
+        "two.lb.test",
+        "two.lan",
+    ];
+    assert_eq!(Vec::from_iter(asked.into_iter().filter(is_approved)), ["192.0.2.2", "two.lan"]);
 }
 
 #[test]

@@ -1,0 +1,25 @@
+//! Names and addresses that no node may serve under.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+/// DNS names, wildcards such as `*.example.test`, IP addresses and CIDRs.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reserved(pub(super) Vec<String>);
+
+impl Reserved {
+    pub(super) fn has_name(&self, name: &str) -> bool {
+        let name = name.trim_end_matches('.');
+        let wildcard = name.split_once('.').map(|(_, parent)| format!("*.{parent}"));
+        self.0.iter().map(|entry| entry.trim_end_matches('.')).any(|entry| {
+            entry.eq_ignore_ascii_case(name)
+                || wildcard.as_ref().is_some_and(|all| entry.eq_ignore_ascii_case(all))
+        })
+    }
+
+    pub(super) fn has_ip(&self, ip: IpAddr) -> bool {
+        let range = |entry: &String| entry.parse().ok().or_else(|| super::read(entry).map(IpNet::from));
+        self.0.iter().filter_map(range).any(|range| range.contains(&ip))
+    }
+}
