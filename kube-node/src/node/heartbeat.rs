@@ -70,18 +70,17 @@ impl Heartbeat {
 
     /// Makes the Node object, or brings an existing one's labels up to date.
     async fn register(&self) -> Result<Node> {
-        let fresh = object::fresh(&self.config);
-        match self.nodes().create(&PostParams::default(), &fresh).await {
-            Ok(node) => Ok(node),
-            Err(kube::Error::Api(status)) if status.code == 409 => {
-                let patch = json!({"metadata": {"labels": object::labels(&self.config)}});
-                Ok(self
-                    .nodes()
-                    .patch(&self.config.node_name, &PatchParams::default(), &Patch::Merge(&patch))
-                    .await?)
-            }
-            Err(error) => Err(error.into()),
+        let (nodes, name, labels) = (self.nodes(), &self.config.node_name, object::labels(&self.config));
+        // Read first: admission sees a write that changes nothing too, and its webhook may need this node.
+        let Some(node) = nodes.get_opt(name).await? else {
+            return Ok(nodes.create(&PostParams::default(), &object::fresh(&self.config)).await?);
+        };
+        let stored = node.metadata.labels.as_ref();
+        if labels.iter().all(|(key, value)| stored.and_then(|stored| stored.get(key)) == Some(value)) {
+            return Ok(node);
         }
+        let patch = json!({"metadata": {"labels": labels}});
+        Ok(nodes.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await?)
     }
 
     async fn keep_status(&self, mut returned: watch::Receiver<()>, mut live: watch::Receiver<Conditions>) {
