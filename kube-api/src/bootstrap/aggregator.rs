@@ -17,6 +17,8 @@ use crate::registry::{Registry, Subject};
 
 /// How long what was written may take to show.
 const PAUSE: Duration = Duration::from_millis(50);
+/// The pause after a write has failed, as it does for as long as a webhook is down.
+const RETRY: Duration = Duration::from_secs(2);
 
 /// Writes the rules of aggregated roles whenever those change that they are made of.
 #[derive(Debug)]
@@ -32,13 +34,15 @@ impl Aggregator {
         loop {
             self.0.until(|due| !due.is_empty()).await;
             let Some(owner) = owner.upgrade() else { return };
+            let mut pause = PAUSE;
             for due in self.0.get().iter() {
                 if let Err(error) = fill(owner.as_ref().as_ref(), due).await {
                     tracing::warn!(role = due.name, %error, "failed to update aggregated ClusterRole");
+                    pause = RETRY;
                 }
             }
             drop(owner);
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause).await;
         }
     }
 }
