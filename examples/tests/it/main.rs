@@ -5,6 +5,7 @@ mod devices;
 mod gateways;
 mod identities;
 mod metrics;
+mod operations;
 mod released;
 mod scheduler;
 mod server;

@@ -1,4 +1,5 @@
 use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
@@ -11,6 +12,8 @@ use super::write::SETTINGS;
 use super::{Error, Manifest, Result, archive, encryption};
 
 const STORE: &str = "store";
+/// How the names of staging directories begin.
+const STAGING: &str = ".restore-";
 /// Every store of a cluster has one of them: in this API server's layout, or in a stock one's, which it reads too.
 const KEYS: [&str; 2] = ["/registry/core/namespaces/default", "/registry/namespaces/default"];
 
@@ -36,6 +39,8 @@ impl RestoreConfig {
 #[derive(Debug)]
 pub struct Restore {
     staged: TempDir,
+    /// Locked, which tells the directory from that of a killed restore.
+    _lock: File,
     data_dir: PathBuf,
     manifest: Option<Manifest>,
     revision: Revision,
@@ -48,8 +53,7 @@ impl Restore {
     /// # Errors
     /// [`Error::Refused`] for a truncated, damaged, foreign or newer file; [`Error::Key`] without the right identity.
     pub async fn stage(file: &Path, data_dir: &Path, config: &RestoreConfig) -> Result<Self> {
-        let staged =
-            tempfile::Builder::new().prefix(".restore-").tempdir_in(data_dir).map_err(Error::at(data_dir))?;
+        let (staged, _lock) = staging_dir(data_dir).map_err(Error::at(data_dir))?;
         let (from, into, identity) = (file.to_owned(), staged.path().to_owned(), config.identity.clone());
         let manifest = blocking(file, move || unpack(&from, identity.as_deref(), &into)).await?;
         let snapshot = if manifest.is_some() { staged.path().join(SNAPSHOT) } else { file.to_owned() };
@@ -70,7 +74,20 @@ impl Restore {
             Ok(snapshot::bump_revision(&mut LogEngine::open(&store).map_err(Error::at(&store))?, by)?)
         };
         let revision = blocking(file, bump).await?;
-        Ok(Self { staged, data_dir: data_dir.to_owned(), manifest, revision, now: config.now })
+        Ok(Self { staged, _lock, data_dir: data_dir.to_owned(), manifest, revision, now: config.now })
+    }
+
+    /// Removes what killed restores have left in `data_dir`, as [`Restore::stage`] does. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn remove_abandoned(data_dir: &Path) -> Result<()> {
+        lock_and_sweep(data_dir).map(drop).map_err(Error::at(data_dir))
+    }
+
+    /// The staged data, laid out like a data directory. Settings that are written there are installed with it.
+    pub fn dir(&self) -> &Path {
+        self.staged.path()
     }
 
     /// What the backup says of itself; `None` for an etcd snapshot, which has only the store.
@@ -104,6 +121,27 @@ impl Restore {
         new.iter().try_for_each(|name| relocate(&staged.join(name), &dir.join(name)))?;
         Ok(fs::remove_dir(&kept).is_err().then_some(kept))
     }
+}
+
+fn staging_dir(data_dir: &Path) -> io::Result<(TempDir, File)> {
+    let _others_wait = lock_and_sweep(data_dir)?;
+    let staged = tempfile::Builder::new().prefix(STAGING).tempdir_in(data_dir)?;
+    let lock = File::open(staged.path())?;
+    lock.lock().map(|()| (staged, lock))
+}
+
+/// Removes the staging directories that nobody has locked. Nobody makes a new one while the returned lock is held.
+fn lock_and_sweep(data_dir: &Path) -> io::Result<File> {
+    let lock = File::open(data_dir)?;
+    lock.lock()?;
+    for entry in data_dir.read_dir()? {
+        let entry = entry?;
+        let is_staging = entry.file_name().to_string_lossy().starts_with(STAGING) && entry.path().is_dir();
+        if is_staging && File::open(entry.path()).is_ok_and(|dir| dir.try_lock().is_ok()) {
+            fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(lock)
 }
 
 fn unpack(file: &Path, identity: Option<&Path>, into: &Path) -> Result<Option<Manifest>> {

@@ -124,3 +124,14 @@ fn a_node_keeps_its_newest_scheduled_backups() {
     assert_eq!(schedule.expired(&names, &names[5]), []);
     assert!(!Schedule { retention: 0, ..schedule }.is_due(&[], "node-1", now()));
 }
+
+#[tokio::test]
+async fn restore_removes_the_staging_directories_of_killed_restores_only() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().join("data");
+    let snapshot = cluster(&dir, OURS, "first").await;
+    let running = Restore::stage(&snapshot, &dir, &RestoreConfig::new(now())).await.unwrap();
+    fs::create_dir_all(dir.join(".restore-killed/store")).unwrap();
+    Restore::stage(&snapshot, &dir, &RestoreConfig::new(now())).await.unwrap();
+    assert!(running.dir().exists() && !dir.join(".restore-killed").exists());
+}

@@ -23,12 +23,14 @@ pub struct Backup {
     pub created: Timestamp,
     /// Who can decrypt it. Default: none, and it is not encrypted.
     pub recipients: Vec<Recipient>,
+    /// The files of the addons by their paths below `addons/`, where they are restored. Default: those in that directory.
+    pub addons: Option<BTreeMap<String, PathBuf>>,
 }
 
 impl Backup {
     /// A backup of `data_dir` that is not encrypted.
     pub fn new(data_dir: impl Into<PathBuf>, node: impl Into<String>, created: Timestamp) -> Self {
-        Self { data_dir: data_dir.into(), node: node.into(), created, recipients: Vec::new() }
+        Self { data_dir: data_dir.into(), node: node.into(), created, recipients: Vec::new(), addons: None }
     }
 
     /// Writes it with the store's `snapshot` to a new file of mode 0600, which gets its name only after it was synced, read back
@@ -72,8 +74,13 @@ impl Backup {
     fn files(&self) -> Result<BTreeMap<String, Vec<u8>>> {
         let mut files = BTreeMap::new();
         // Manifests name the machine's addresses and paths, so they are kept for people and not restored.
-        let settings =
-            SETTINGS.into_iter().chain(["manifests"]).filter(|name| self.data_dir.join(name).exists());
+        let settings = SETTINGS
+            .into_iter()
+            .chain(["manifests"])
+            .filter(|name| self.data_dir.join(name).exists() && (*name != "addons" || self.addons.is_none()));
+        for (name, path) in self.addons.iter().flatten() {
+            files.insert(format!("addons/{name}"), std::fs::read(path).map_err(Error::at(path))?);
+        }
         settings.chain(["pki"]).try_for_each(|name| self.collect(name, &mut files))?;
         Ok(files)
     }

@@ -1,6 +1,8 @@
 //! The whole cluster in one process: each role as the crate has it, in the order in which they need each other.
 
 mod addons;
+mod api_server_names;
+mod built_in;
 mod clean;
 mod cni_plugin;
 mod command;
@@ -13,6 +15,7 @@ mod doctor;
 mod encryption;
 mod families;
 mod features;
+mod fence;
 mod flags;
 mod group;
 mod host;
@@ -102,7 +105,8 @@ pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failur
     }
     node_name::settle(&flags)?;
     let flags = flags.with_encryption_as_arguments()?;
-    let flags = group::seated(flags)?;
+    let mut flags = group::seated(flags)?;
+    flags.maintenance.addons_dir.clone_from(&flags.addons_dir);
     maintenance::prepare(&flags).await?;
     let start = async |parts: &mut Parts, progress: &mut Progress| start(&flags, parts, progress).await;
     lifecycle::live(shutdown, start, |flags| format!("stopping{}", summary::what_stays(flags))).await
@@ -119,7 +123,7 @@ async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progress) -> Res
     let flags = &settled;
     host::start(flags, parts, progress).await?;
     virtual_ips::check(flags)?;
-    control_plane::prepare(flags).await?;
+    control_plane::prepare(flags, parts).await?;
     let control_plane = match store {
         Some(store) => inside(flags, store, parts, progress).await?,
         None => statics::start(flags, parts, progress).await?,
@@ -144,7 +148,8 @@ async fn beside_control_plane(
 ) -> Result<(), Failure> {
     let (admin, services) = (control_plane.admin(), control_plane.client("system:kube-proxy", &[]));
     virtual_ips::start(flags, &machine::host_name(), (services, Some(admin.clone())), parts, progress);
-    disabled::from_cluster(flags, &admin).await;
+    disabled::from_cluster(flags, &mut control_plane.built_in(parts)).await;
+    api_server_names::publish(flags, &mut control_plane.built_in(parts)).await;
     encryption::start(flags, admin.clone(), parts);
     metrics::start(flags, control_plane, parts, progress).await?;
     ingress::start(flags, control_plane, parts, progress).await?;

@@ -6,7 +6,10 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use kube_api::pki::{Identity, KubeconfigError, merge_kubeconfig, renew_kubeconfig};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kube_api::pki::{Identity, merge_kubeconfig, renew_kubeconfig};
+use serde_json::Value;
 
 use crate::cli::Failure;
 
@@ -16,7 +19,7 @@ use crate::cli::Failure;
 /// # Errors
 /// If the file holds something else, is locked, or can't be written; then it is as before.
 pub fn add(path: &Path, server: &str, ca_pem: &str, identity: &Identity, user: &str) -> Result<(), Failure> {
-    edit(path, |existing| merge_kubeconfig(existing, server, ca_pem, identity, user).map(Some))
+    edit(path, |existing| Ok(Some(merge_kubeconfig(existing, server, ca_pem, identity, user)?)))
 }
 
 /// Updates the credentials that [`add`] wrote, and leaves the current context as it is.
@@ -27,13 +30,33 @@ pub(crate) fn renew(
     identity: &Identity,
     user: &str,
 ) -> Result<(), Failure> {
-    edit(path, |existing| renew_kubeconfig(existing, server, ca_pem, identity, user))
+    edit(path, |existing| Ok(renew_kubeconfig(existing, server, ca_pem, identity, user)?))
 }
 
-fn edit(
+/// Sets `tls-server-name` of the cluster with this CA to what `change` makes of it.
+pub(crate) fn change_server_name(
     path: &Path,
-    change: impl Fn(&str) -> Result<Option<String>, KubeconfigError>,
+    ca_pem: &str,
+    change: impl Fn(Option<&str>) -> Option<String>,
 ) -> Result<(), Failure> {
+    const FIELD: &str = "tls-server-name";
+    edit(path, |existing| {
+        let before: Value = kube_api_compat::yaml::from_str(existing)?;
+        let mut config = before.clone();
+        let entries = config.get_mut("clusters").and_then(Value::as_array_mut).into_iter().flatten();
+        for cluster in entries.filter_map(|entry| entry.get_mut("cluster")?.as_object_mut()) {
+            if cluster.get("certificate-authority-data").is_some_and(|ca| *ca == STANDARD.encode(ca_pem)) {
+                match change(cluster.get(FIELD).and_then(Value::as_str)) {
+                    Some(name) => cluster.insert(FIELD.into(), name.into()),
+                    None => cluster.remove(FIELD),
+                };
+            }
+        }
+        Ok((config != before).then(|| serde_saphyr::to_string(&config)).transpose()?)
+    })
+}
+
+fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
     // A file that is a link stays one.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());

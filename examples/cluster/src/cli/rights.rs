@@ -44,6 +44,9 @@ pub async fn grant_controllers(admin: &Client) -> Result<(), Failure> {
 /// If the API server refuses it.
 pub async fn revoke_controllers(admin: &Client) -> Result<(), Failure> {
     for api in [all::<ClusterRoleBinding>(admin), all::<ClusterRole>(admin)] {
+        if api.get_metadata_opt(CONTROLLERS).await?.is_none() {
+            continue;
+        }
         match api.delete(CONTROLLERS, &DeleteParams::default()).await {
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             deleted => drop(deleted?),
@@ -194,7 +197,13 @@ fn rule(verbs: &[&str], group: &str, resources: &[&str]) -> Value {
     json!({"verbs": verbs, "apiGroups": [group], "resources": resources})
 }
 
-async fn grant(admin: &Client, name: &str, rules: &[Value], subject: &Value) -> Result<(), Failure> {
+/// Gives `subject` a ClusterRole with these rules.
+pub(crate) async fn grant(
+    admin: &Client,
+    name: &str,
+    rules: &[Value],
+    subject: &Value,
+) -> Result<(), Failure> {
     let role = json!({"apiVersion": format!("{GROUP}/v1"), "kind": "ClusterRole", "metadata": {"name": name}, "rules": rules});
     put(&all::<ClusterRole>(admin), name, role).await?;
     let role = json!({"apiGroup": GROUP, "kind": "ClusterRole", "name": name});
@@ -229,11 +238,47 @@ fn all<K: Resource<DynamicType = ()>>(client: &Client) -> Api<DynamicObject> {
     Api::all_with(client.clone(), &ApiResource::erase::<K>(&()))
 }
 
+/// Writes an RBAC object unless it already grants all of this. Further rules and subjects stay, as in upstream's default roles: they
+/// may be those of a newer release on another machine.
 async fn put(api: &Api<DynamicObject>, name: &str, object: Value) -> Result<(), Failure> {
-    if api.get_opt(name).await?.is_none() {
-        api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
-    } else {
-        api.patch(name, &PatchParams::default(), &Patch::Merge(object)).await?;
+    match api.get_opt(name).await? {
+        None => _ = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?,
+        Some(stored) if contains(&json!(stored), &object) => {}
+        Some(_) => _ = api.patch(name, &PatchParams::default(), &Patch::Merge(object)).await?,
     }
     Ok(())
+}
+
+/// Whether `stored` has every field and list item of `wanted`. A rule counts only as it is, since a further field may narrow it.
+fn contains(stored: &Value, wanted: &Value) -> bool {
+    match (stored, wanted) {
+        (Value::Object(_), Value::Object(fields)) if !fields.contains_key("verbs") => {
+            fields.iter().all(|(name, wanted)| contains(&stored[name], wanted))
+        }
+        (Value::Array(stored), Value::Array(wanted)) => {
+            wanted.iter().all(|wanted| stored.iter().any(|stored| contains(stored, wanted)))
+        }
+        _ => stored == wanted,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rbac_object_is_rewritten_only_if_it_grants_less() {
+        let (pods, nodes) = (rule(&FOLLOW, "", &["pods"]), rule(&FOLLOW, "", &["nodes"]));
+        let mut narrowed = pods.clone();
+        narrowed["resourceNames"] = json!(["one"]);
+        let wanted = json!({"metadata": {"name": "a"}, "rules": [pods]});
+        for (rules, expected) in
+            [(json!([nodes, pods]), true), (json!([nodes]), false), (json!([narrowed]), false)]
+        {
+            assert_eq!(
+                contains(&json!({"metadata": {"name": "a", "uid": "1"}, "rules": rules}), &wanted),
+                expected
+            );
+        }
+    }
 }

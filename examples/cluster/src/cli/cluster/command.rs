@@ -56,7 +56,7 @@ enum Machines {
     /// Replace this machine's data with a backup, and keep the old data beside it. The machine becomes the only control plane node.
     Restore(Box<restore::RestoreCommand>),
     /// Make this machine the only control plane node, after most of them are lost for good (etcd's --force-new-cluster).
-    Recover(DataDir),
+    Recover(recover::RecoverCommand),
     /// Check and rotate certificates.
     #[command(subcommand)]
     Certificate(certificate::CertificateCommand),
@@ -176,7 +176,7 @@ impl Command {
             Some(Machines::Status(of)) => interruptible(&shutdown, status::run(of)).await,
             Some(Machines::Backup(command)) => interruptible(&shutdown, command.run()).await,
             Some(Machines::Restore(command)) => interruptible(&shutdown, command.run()).await,
-            Some(Machines::Recover(of)) => interruptible(&shutdown, recover::run(of)).await,
+            Some(Machines::Recover(command)) => interruptible(&shutdown, command.run()).await,
             Some(Machines::Certificate(command)) => interruptible(&shutdown, command.run()).await,
             Some(Machines::Leave(flags)) => {
                 tokio::select! {

@@ -1,5 +1,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ipnet::IpNet;
 use kube::Client;
@@ -7,18 +8,23 @@ use kube_api::auth::{AuthorizationMode, RequestHeaders};
 use kube_api::pki::Pki;
 use kube_api::serve::{FrontProxies, ServeConfig, serve};
 use kube_ctrl::ControllerManager;
-use kube_ctrl::certificates::ServingApprover;
 use kube_ctrl::cloud::{LocalBalancers, ServiceController};
 use kube_store::Store;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use super::built_in::BuiltIn;
 use super::server::Server;
-use super::{Flags, Part, Parts, encryption, identities, join, reports, storage};
+use super::{
+    Flags, Part, Parts, api_server_names, encryption, identities, join, maintenance, reports, storage,
+};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, rights, scheduler};
 use crate::{Builder, Cluster};
+
+/// How long a start waits for a component that needs a write, or a built-in object, which admission may refuse.
+pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The API server with what the other parts need of it.
 pub(super) struct ControlPlane {
@@ -48,11 +54,18 @@ impl ControlPlane {
     pub(super) fn admin(&self) -> Client {
         self.api.admin()
     }
+
+    pub(super) fn built_in<'a>(&self, parts: &'a mut Parts) -> BuiltIn<'a> {
+        BuiltIn { admin: self.api.impatient_admin(), parts }
+    }
 }
 
 /// What comes before the control plane, in this process or as static pods.
-pub(super) async fn prepare(flags: &Flags) -> Result<(), Failure> {
+pub(super) async fn prepare(flags: &Flags, parts: &mut Parts) -> Result<(), Failure> {
     encryption::prepare(flags)?;
+    if !matches!(flags.store, super::Store::Etcd(_)) {
+        parts.beside("store quota", maintenance::quota::run(flags.data_dir.clone()));
+    }
     if flags.static_pods { flags.check_options().await } else { Ok(()) }
 }
 
@@ -74,10 +87,14 @@ pub(super) async fn start(
     listen(flags, &pki, proxies, cluster.api(), parts).await?;
     progress.ready("kube-apiserver", &flags.server());
     let control_plane = ControlPlane { api: Server::Inside(cluster.clone()), pki };
-    grant(flags, &control_plane).await?;
+    let mut built_in = control_plane.built_in(parts);
+    grant(flags, &mut built_in).await;
+    make_classes(flags, &mut built_in).await;
     if flags.authorization_mode.contains(&AuthorizationMode::Rbac) {
         // Given by an earlier version. Here each controller acts as its own account.
-        rights::revoke_controllers(&control_plane.admin()).await?;
+        built_in
+            .once("the controllers' former role", async |admin| rights::revoke_controllers(&admin).await)
+            .await;
     }
     controllers(flags, &cluster, &control_plane, parts, progress).await?;
     scheduler(flags, &cluster, &control_plane, parts, progress).await?;
@@ -117,15 +134,15 @@ async fn builder(
 }
 
 /// Gives the parts of a cluster their permissions, which Kubernetes has no roles for.
-pub(super) async fn grant(flags: &Flags, control_plane: &ControlPlane) -> Result<(), Failure> {
+pub(super) async fn grant(flags: &Flags, built_in: &mut BuiltIn<'_>) {
     if flags.authorization_mode.contains(&AuthorizationMode::Rbac) {
-        let admin = control_plane.admin();
-        rights::grant_provisioner(&admin).await?;
-        rights::grant_dns(&admin).await?;
-        rights::grant_policies(&admin).await?;
-        rights::grant_ingress(&admin).await?;
+        let write = async |admin: Client| {
+            let policies = rights::grant_policies(&admin).await;
+            let (dns, ingress) = (rights::grant_dns(&admin).await, rights::grant_ingress(&admin).await);
+            policies.and(dns).and(ingress).and(rights::grant_provisioner(&admin).await)
+        };
+        built_in.keep("the roles of built-in components", write).await;
     }
-    Ok(())
 }
 
 /// Serves the API over TLS and writes the administrator's kubeconfig.
@@ -164,7 +181,6 @@ async fn controllers(
 ) -> Result<(), Failure> {
     let settings = flags.controller_options()?.settings;
     let config = kube_ctrl::Config { root_ca: control_plane.pki.ca_pem().into(), ..settings.config()? };
-    make_classes(flags, &control_plane.admin()).await?;
     let (signer, counted, mut metrics) =
         (identities::signer(&control_plane.pki)?, kube_ctrl::Metrics::default(), Registry::default());
     counted.register(&mut metrics);
@@ -174,8 +190,9 @@ async fn controllers(
         reports::serve(("kube-controller-manager", 10257), manager.ready(), metrics, control_plane, parts);
         signer.into_iter().fold(manager, ControllerManager::signing)
     };
-    cluster.start_controllers(config, change).await?;
-    progress.ready("kube-controllers", &format!("{} controllers", kube_ctrl::controllers().len()));
+    if is_ready_in_time("kube-controller-manager", cluster.start_controllers(config, change)).await? {
+        progress.ready("kube-controllers", &format!("{} controllers", kube_ctrl::controllers().len()));
+    }
     Ok(())
 }
 
@@ -191,7 +208,7 @@ pub(super) fn with_addresses(flags: &Flags, mut manager: ControllerManager) -> C
             ServiceController::new(informers, Arc::new(balancers))
         });
     }
-    let manager = manager.with_account(join::APPROVER, ServingApprover::new);
+    let manager = manager.with_account(join::APPROVER, api_server_names::approver(flags));
     if flags.features.has(Part::LocalStorage) { storage::with_workers(manager) } else { manager }
 }
 
@@ -201,8 +218,10 @@ pub(super) fn with_volumes(flags: &Flags, manager: ControllerManager) -> Control
 }
 
 /// Creates the StorageClasses, unless they are disabled.
-pub(super) async fn make_classes(flags: &Flags, admin: &Client) -> Result<(), Failure> {
-    if flags.features.has(Part::LocalStorage) { storage::make_classes(admin).await } else { Ok(()) }
+pub(super) async fn make_classes(flags: &Flags, built_in: &mut BuiltIn<'_>) {
+    if flags.features.has(Part::LocalStorage) {
+        built_in.keep("the StorageClasses", async |admin| storage::make_classes(&admin).await).await;
+    }
 }
 
 async fn scheduler(
@@ -227,6 +246,18 @@ async fn scheduler(
 /// Waits until a part says that it is ready.
 pub(super) async fn until(mut ready: watch::Receiver<bool>) -> Result<(), Failure> {
     ready.wait_for(|ready| *ready).await.map(|_| ()).map_err(|_| "ended before it was ready".into())
+}
+
+/// Waits for a component, but only for [`READY_TIMEOUT`]: it goes on trying, and the rest of the machine starts.
+pub(super) async fn is_ready_in_time<E: Into<Failure>>(
+    component: &str,
+    ready: impl Future<Output = Result<(), E>>,
+) -> Result<bool, Failure> {
+    let Ok(outcome) = tokio::time::timeout(READY_TIMEOUT, ready).await else {
+        tracing::warn!("{component} is not ready after {} s; the start continues", READY_TIMEOUT.as_secs());
+        return Ok(false);
+    };
+    outcome.map(|()| true).map_err(Into::into)
 }
 
 /// The `n`th address of a range.

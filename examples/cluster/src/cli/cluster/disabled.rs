@@ -8,6 +8,7 @@ use kube::{Client, ResourceExt};
 use kube_netproxy::{Dataplane, Nftables};
 use serde_json::json;
 
+use super::built_in::BuiltIn;
 use super::{Flags, Part, ingress, objects, record};
 use crate::cli::Failure;
 
@@ -30,19 +31,23 @@ pub(super) async fn from_host(flags: &Flags) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Removes objects. What is in the way, as a webhook whose pods do not run yet, is no reason to go without a cluster.
-pub(super) async fn from_cluster(flags: &Flags, admin: &Client) {
-    for part in &flags.features.disable {
-        let removed = match part {
-            Part::Dns => dns(admin).await,
-            Part::Ingress => ingress::remove_classes(admin, &[]).await,
-            Part::LocalStorage => storage_classes(admin).await,
-            Part::LoadBalancer => balancers(flags, admin).await,
-            _ => Ok(()),
-        };
-        if let Err(error) = removed {
-            tracing::warn!(?part, %error, "failed to remove the objects of a disabled part");
-        }
+/// Removes objects, in the background.
+pub(super) async fn from_cluster(flags: &Flags, built_in: &mut BuiltIn<'_>) {
+    for &part in &flags.features.disable {
+        let flags = flags.clone();
+        built_in
+            .once("the objects of a disabled part", move |admin| remove(part, flags.clone(), admin))
+            .await;
+    }
+}
+
+async fn remove(part: Part, flags: Flags, admin: Client) -> Result<(), Failure> {
+    match part {
+        Part::Dns => dns(&admin).await,
+        Part::Ingress => ingress::remove_classes(admin, Vec::new()).await,
+        Part::LocalStorage => storage_classes(&admin).await,
+        Part::LoadBalancer => balancers(&flags, &admin).await,
+        _ => Ok(()),
     }
 }
 

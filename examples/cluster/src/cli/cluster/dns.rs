@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 
-use super::control_plane::{ControlPlane, nth, until};
+use super::control_plane::{ControlPlane, is_ready_in_time, nth, until};
 use super::{Flags, Part, Parts, objects};
 use crate::cli::progress::Progress;
 use crate::cli::rights::DNS_ACCOUNT;
@@ -59,9 +59,11 @@ pub(super) async fn start(
     }
     let address = address(flags).ok_or("the Service CIDR is too small for cluster DNS")?;
     let (admin, servers) = (control_plane.admin(), Servers::new(machine::host_name(), node_ip));
-    settings::grant(&admin).await?;
-    publish(&admin, address).await?;
-    servers.begin(&admin).await?;
+    let own = servers.clone();
+    control_plane
+        .built_in(parts)
+        .keep("the objects of cluster DNS", move |admin| create_objects(admin, address, own.clone()))
+        .await;
     let client = control_plane.client(DNS_ACCOUNT, &[]);
     settings::until_granted(&client).await;
     serve(flags, &machine::host_name(), client, others, parts).await?;
@@ -95,7 +97,7 @@ pub(super) async fn serve(
     let server = server.with_pods_of(node).with_config_map("kube-system", settings::MAP);
     let ready = server.ready();
     parts.spawn("cluster DNS", server.run(udp, tcp, parts.shutdown.clone()));
-    until(ready).await
+    is_ready_in_time("cluster DNS", until(ready)).await.map(drop)
 }
 
 /// Tells the cluster that a node's machine [serves](serve) it.
@@ -103,15 +105,14 @@ pub(super) fn label() -> (String, String) {
     (servers::LABEL.to_owned(), PORT.to_string())
 }
 
+async fn create_objects(admin: Client, address: IpAddr, servers: Servers) -> Result<(), Failure> {
+    settings::grant(&admin).await.and(publish(&admin, address).await).and(servers.begin(&admin).await)
+}
+
 async fn publish(client: &Client, address: IpAddr) -> Result<(), Failure> {
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "kube-dns", "labels": {"k8s-app": "kube-dns"}},
         "spec": {"clusterIP": address, "ports": [
             {"name": "dns", "port": 53, "protocol": "UDP", "targetPort": PORT},
             {"name": "dns-tcp", "port": 53, "protocol": "TCP", "targetPort": PORT}]}});
-    let services = objects::namespaced::<Service>(client, "kube-system");
-    // Looked for first: for an address that is taken, and be it by this very Service, creating it again is an error of its own.
-    if services.get_opt("kube-dns").await?.is_none() {
-        objects::create(&services, service).await?;
-    }
-    Ok(())
+    objects::ensure(&objects::namespaced::<Service>(client, "kube-system"), service).await
 }

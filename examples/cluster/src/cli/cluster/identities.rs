@@ -10,6 +10,7 @@ use kube_ctrl::certificates::Authority;
 
 use super::Flags;
 use super::control_plane::nth;
+use super::fence::{self, Epoch};
 use crate::cli::{Failure, client, etcd_member, kubeconfig, machine, reach};
 
 /// The parts that reach the API server with a kubeconfig, by file name and user.
@@ -51,7 +52,9 @@ pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> 
         Vec::from_iter(flags.features.virtual_ip),
     ]
     .concat();
-    let (more_names, more_ips) = flags.maintenance.sans();
+    let (mut more_names, more_ips) = flags.maintenance.sans();
+    let epochs = Vec::from_iter(fence::stored(&flags.data_dir)?.into_iter().map(Epoch::server_name));
+    more_names.extend(epochs.iter().map(String::as_str));
     Ok(pki.server(
         "apiserver",
         "kube-apiserver",
@@ -116,7 +119,17 @@ pub(super) fn kubelet_serving(pki: &Pki, node: &str, ips: &[IpAddr]) -> Result<A
 
 /// Writes the administrator's kubeconfig.
 pub(super) fn write_admin(flags: &Flags, pki: &Pki) -> Result<(), Failure> {
-    write(flags, pki, "admin", &admin(), &flags.kubeconfig())
+    write(flags, pki, "admin", &admin(), &flags.kubeconfig())?;
+    require_epoch(flags, pki)
+}
+
+/// Makes the administrator's kubeconfig refuse API servers from before the last recovery.
+fn require_epoch(flags: &Flags, pki: &Pki) -> Result<(), Failure> {
+    let name = fence::certified(&flags.data_dir).map(Epoch::server_name);
+    kubeconfig::change_server_name(&flags.kubeconfig(), pki.ca_pem(), |current| match current {
+        Some(users_own) if Epoch::parse(users_own).is_none() => Some(users_own.to_owned()),
+        _ => name.clone(),
+    })
 }
 
 /// The administrator as a client of any of the cluster's API servers.
@@ -164,7 +177,7 @@ pub(super) fn renew_kubeconfigs(flags: &Flags) -> Result<(), Failure> {
             )?;
         }
     }
-    Ok(())
+    if flags.kubeconfig().exists() { require_epoch(flags, &pki) } else { Ok(()) }
 }
 
 fn write(flags: &Flags, pki: &Pki, name: &str, subject: &Subject, path: &Path) -> Result<(), Failure> {

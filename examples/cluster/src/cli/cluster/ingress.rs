@@ -15,7 +15,7 @@ use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::control_plane::{ControlPlane, until};
+use super::control_plane::{ControlPlane, is_ready_in_time, until};
 use super::group::Seat;
 use super::{Flags, Part, Parts, reports};
 use crate::cli::cores::Cores;
@@ -42,16 +42,18 @@ pub(super) async fn start(
     let (admin, node) = (control_plane.admin(), machine::host_name());
     let is_wanted = flags.features.has(Part::Ingress);
     if is_wanted {
-        grants::routes(&admin).await?;
+        let routes = async |admin| grants::routes(&admin).await;
+        control_plane.built_in(parts).keep("the role by which nodes serve Ingresses", routes).await;
     }
     let Some(listeners) = open(flags, is_wanted, (&admin, &node), parts, progress).await else {
         return Ok(());
     };
-    classes::make(flags, &admin).await?;
+    classes::reconcile(flags, &mut control_plane.built_in(parts)).await;
     let fallback = control_plane.pki.server("ingress", "ingress", &["localhost"], &flags.node_ips())?;
     let config = config(flags, Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem });
     if config.gateway_endpoint.is_some() {
-        grants::gateway_addresses(&admin).await?;
+        let addresses = async |admin| grants::gateway_addresses(&admin).await;
+        control_plane.built_in(parts).keep("the role for the addresses of Gateways", addresses).await;
     }
     let ((peers, following), (has_workers, workers)) =
         (watch::channel(Peers::default()), watch::channel(None));
@@ -70,13 +72,14 @@ pub(super) async fn start(
     proxy.metrics().register(&mut metrics);
     reports::serve(("ingress", METRICS_PORT), proxy.ready(), metrics, control_plane, parts);
     let ports = run(proxy, listeners, parts)?;
-    until(ready).await?;
     let is_shared = flags.features.has(Part::IngressOnWorkers);
     parts.beside(
         "ingress",
         grants::secrets(admin, if is_shared { used } else { watch::channel(Default::default()).1 }, workers),
     );
-    progress.ready("ingress", &ports);
+    if is_ready_in_time("the ingress", until(ready)).await? {
+        progress.ready("ingress", &ports);
+    }
     Ok(())
 }
 

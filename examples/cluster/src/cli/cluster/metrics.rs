@@ -23,14 +23,16 @@ pub(super) async fn start(
     parts: &mut Parts,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let admin = control_plane.admin();
-    withdraw(&admin).await?;
-    rights::revoke_old_metrics(&admin).await?;
+    let mut built_in = control_plane.built_in(parts);
+    let remove = async |admin| withdraw(&admin).await.and(rights::revoke_old_metrics(&admin).await);
+    built_in.once("former objects of the metrics API", remove).await;
     if !flags.features.has(Part::MetricsServer) {
         return Ok(());
     }
     if flags.authorization_mode.contains(&AuthorizationMode::Rbac) {
-        rights::grant_metrics(&admin).await?;
+        built_in
+            .keep("the roles of the metrics API", async |admin| rights::grant_metrics(&admin).await)
+            .await;
     }
     if let Server::Inside(cluster) = &control_plane.api {
         let scraping = programs::kube_apiserver::serve_metrics(cluster.api(), parts.shutdown.clone()).await;

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kube::Client;
@@ -11,13 +11,13 @@ use kube_node::seam::{Runtime as Seam, SandboxFilter};
 use kube_node::{Agent, Clock, Files};
 use tokio::sync::watch;
 
-use super::control_plane::{ControlPlane, until};
+use super::control_plane::{ControlPlane, is_ready_in_time, until};
 use super::server::Server;
 use super::{Flags, Part, Parts, Runtime, dns, host, hosted, identities, mesh, pod_network};
-use crate::Node;
 use crate::cli::node_role::{open_cri, serve_kubelet_from};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, demo_image, machine, rights, volumes};
+use crate::{Cluster, Node};
 
 pub(super) async fn start(
     flags: &Flags,
@@ -37,19 +37,34 @@ pub(super) async fn start(
     if flags.runtime() == Runtime::Fake {
         config.files = Files::Skip;
     }
-    let state = run_agent(flags, control_plane, runtime, config, parts).await?;
+    let ready = run_agent(flags, control_plane, runtime, config, parts).await?;
+    let state = pod_network::until_up(flags, ready).await?;
     progress.ready("kubelet", &format!("node {node} {state}"));
-    for n in 0..flags.nodes {
-        let Server::Inside(cluster) = &control_plane.api else { break };
-        let mut config = agent_config(&flags.data_dir, &format!("fake-{n}"), IpAddr::from([192, 0, 2, 1]));
+    if let (Server::Inside(cluster), 1..) = (&control_plane.api, flags.nodes) {
+        let (all_ready, ready) = watch::channel(false);
+        let adding = add_simulated(cluster.clone(), flags.data_dir.clone(), flags.nodes, all_ready);
+        let adding = parts.shutdown.clone().run_until_cancelled_owned(adding);
+        parts.spawn("simulated nodes", async move { adding.await.unwrap_or(Ok(())) });
+        if is_ready_in_time("the set of simulated nodes", until(ready)).await? {
+            progress.ready("fake nodes", &format!("{} simulated nodes are Ready", flags.nodes));
+        }
+    }
+    Ok(())
+}
+
+async fn add_simulated(
+    cluster: Cluster,
+    data_dir: PathBuf,
+    count: usize,
+    all_ready: watch::Sender<bool>,
+) -> Result<(), Failure> {
+    for n in 0..count {
+        let mut config = agent_config(&data_dir, &format!("fake-{n}"), IpAddr::from([192, 0, 2, 1]));
         (config.files, config.seed, config.labels) = (Files::Skip, n as u64 + 1, has_folders());
-        cluster
-            .add_node(Node::with_config(Arc::new(FakeRuntime::new(Clock::system(), Vec::new())), config))
-            .await?;
+        let runtime = Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
+        cluster.add_node(Node::with_config(runtime, config)).await?;
     }
-    if flags.nodes > 0 {
-        progress.ready("fake nodes", &format!("{} simulated nodes are Ready", flags.nodes));
-    }
+    all_ready.send_replace(true);
     Ok(())
 }
 
@@ -106,8 +121,9 @@ async fn policies(
     progress: &mut Progress,
 ) -> Result<Option<Gate>, Failure> {
     let Some((gate, ready)) = enforce(flags, client, node, parts)? else { return Ok(None) };
-    until(ready).await?;
-    progress.ready("network policies", "nftables");
+    if is_ready_in_time("network policy enforcement", until(ready)).await? {
+        progress.ready("network policies", "nftables");
+    }
     Ok(Some(gate))
 }
 
@@ -180,13 +196,14 @@ pub(super) fn agent_config(data_dir: &Path, node: &str, ip: IpAddr) -> kube_node
     }
 }
 
+/// Starts the kubelet; the receiver says whether its node is Ready.
 pub(super) async fn run_agent(
     flags: &Flags,
     control_plane: &ControlPlane,
     runtime: Arc<dyn Seam>,
     config: kube_node::Config,
     parts: &mut Parts,
-) -> Result<&'static str, Failure> {
+) -> Result<watch::Receiver<bool>, Failure> {
     let client = control_plane.client(&format!("system:node:{}", config.node_name), &["system:nodes"]);
     let (name, is_served) = (config.node_name.clone(), config.kubelet_port > 0);
     let mut agent = Agent::new(client, runtime, Vec::new(), Clock::system(), config)?
@@ -203,7 +220,7 @@ pub(super) async fn run_agent(
         agent.run(shutdown).await;
         Ok::<_, Failure>(())
     });
-    pod_network::until_up(flags, ready).await
+    Ok(ready)
 }
 
 /// Serves logs, commands and ports to the API server.

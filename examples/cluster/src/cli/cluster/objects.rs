@@ -28,6 +28,15 @@ pub(super) async fn create(api: &Api<DynamicObject>, object: Value) -> Result<bo
     }
 }
 
+/// Creates an object unless a read finds one of its name. Admission sees a create before the conflict does, and may refuse it.
+pub(super) async fn ensure(api: &Api<DynamicObject>, object: Value) -> Result<(), Failure> {
+    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+    if api.get_metadata_opt(name).await?.is_none() {
+        create(api, object).await?;
+    }
+    Ok(())
+}
+
 /// Creates an object, or merges it into the one of its name.
 pub(super) async fn put(api: &Api<DynamicObject>, object: Value) -> Result<(), Failure> {
     if !create(api, object.clone()).await? {

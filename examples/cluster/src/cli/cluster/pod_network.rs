@@ -10,7 +10,7 @@ use kube_node::network::RoutedNetwork;
 use kube_node::seam::NetworkPlugin;
 use tokio::sync::watch;
 
-use super::control_plane::until;
+use super::control_plane::{is_ready_in_time, until};
 use super::{Flags, Parts, Runtime, cni_plugin, mesh};
 use crate::cli::Failure;
 use crate::cli::gated_network::GatedNetwork;
@@ -82,9 +82,12 @@ pub(super) async fn until_up(
     mut ready: watch::Receiver<bool>,
 ) -> Result<&'static str, Failure> {
     if !flags.network.is_on() {
-        return until(ready).await.map(|()| "is Ready");
+        let is_ready = is_ready_in_time("the node", until(ready)).await?;
+        return Ok(if is_ready { "is Ready" } else { "is not Ready yet: see `kubectl describe node`" });
     }
-    ready.changed().await?;
+    if !is_ready_in_time("the node", ready.changed()).await? {
+        return Ok("is not registered yet");
+    }
     match tokio::time::timeout(GRACE, until(ready)).await {
         Ok(ready) => ready.map(|()| "is Ready"),
         Err(_) => Ok("is NotReady until its CNI configuration is installed"),

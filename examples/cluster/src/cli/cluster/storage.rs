@@ -41,7 +41,7 @@ pub(crate) fn worker_labels() -> [(String, String); 2] {
 pub(super) async fn make_classes(admin: &Client) -> Result<(), Failure> {
     let classes = objects::all::<StorageClass>(admin);
     let known = classes.list(&ListParams::default()).await?.items;
-    objects::create(&classes, volumes::class(!objects::has_default(&known, volumes::DEFAULT))).await?;
+    objects::ensure(&classes, volumes::class(!objects::has_default(&known, volumes::DEFAULT))).await?;
     let ours = known.iter().filter(|class| class.data["provisioner"] == PROVISIONER);
     // Those of earlier versions name no nodes.
     for class in ours.filter(|class| class.data["allowedTopologies"].is_null()) {
@@ -50,11 +50,10 @@ pub(super) async fn make_classes(admin: &Client) -> Result<(), Failure> {
     }
     let driver = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
         "spec": {"attachRequired": false, "fsGroupPolicy": "File"}});
-    objects::create(&objects::all::<CSIDriver>(admin), driver).await?;
+    objects::ensure(&objects::all::<CSIDriver>(admin), driver).await?;
     let mut sized = volumes::class(false);
     (sized["metadata"], sized["parameters"]) = (json!({"name": "local-sized"}), json!({"sized": "true"}));
-    objects::create(&classes, sized).await?;
-    Ok(())
+    objects::ensure(&classes, sized).await
 }
 
 /// Adds the provisioners of this machine's nodes.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use kube_store::engine::Format;
 use kube_store::{Config, EmbeddedStore, MemoryStore, Store as Backend};
 
+use super::maintenance::quota;
 use super::{Flags, Parts, Store};
 use crate::cli::Failure;
 use crate::cli::etcd_member::MAX_REQUEST_BYTES;
@@ -18,6 +19,11 @@ pub(super) fn check(flags: &Flags) -> Result<(), Failure> {
     let [(folder, format, _), (other, other_format, flag)] = match flags.store {
         Store::Embedded => FOLDERS,
         Store::RocksDb => [FOLDERS[1], FOLDERS[0]],
+        Store::Etcd(_) if flags.options.store_quota.is_some() => {
+            return Err(
+                "--store-quota has no effect on an external etcd: set its --quota-backend-bytes".into()
+            );
+        }
         Store::Memory | Store::Etcd(_) => return Ok(()),
     };
     let (dir, other) = (flags.data_dir.join(folder), flags.data_dir.join(other));
@@ -38,7 +44,13 @@ pub(super) async fn open(
     progress: &mut Progress,
 ) -> Result<Arc<dyn Backend>, Failure> {
     check(flags)?;
-    let config = Config { max_request_bytes: MAX_REQUEST_BYTES, pack: true, ..Config::default() };
+    let config = Config {
+        max_request_bytes: MAX_REQUEST_BYTES,
+        pack: true,
+        quota_bytes: flags.options.quota_bytes(),
+        quota_reserve_bytes: quota::RESERVE_BYTES,
+        ..Config::default()
+    };
     let (store, detail): (Arc<dyn Backend>, String) = match &flags.store {
         Store::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),
         Store::Embedded => {

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::call::Server;
-use super::flags::{Command, Endpoint, Flags, Format, Get, Member, Snapshot};
+use super::flags::{Command, Endpoint, Flags, Format, Get, Keys, Member, Snapshot};
+use super::maintenance;
 use super::table::{size, table};
 use crate::cli::Failure;
 
@@ -22,6 +23,21 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
             println!("{}", if flags.write_out == Format::Json { answer.to_string() } else { "OK".into() });
             Ok(())
         }
+        Command::Del(keys) => {
+            if keys.key.is_empty() && !keys.prefix && keys.range_end.is_none() {
+                return Err("key is not provided".into());
+            }
+            let answer = ask(flags, "kv/deleterange", key_range(keys)).await?;
+            print(flags, &["DELETED"], &[vec![number(&answer["deleted"]).to_string()]], &answer)
+        }
+        Command::Compaction { revision, physical } => {
+            ask(flags, "kv/compaction", json!({"revision": revision.to_string(), "physical": physical}))
+                .await?;
+            println!("compacted revision {revision}");
+            Ok(())
+        }
+        Command::Defrag { cluster } => maintenance::defragment(flags, *cluster).await,
+        Command::Alarm { command } => maintenance::alarm(flags, command).await,
         Command::Member { command: Member::List } => {
             let answer = ask(flags, "cluster/member/list", json!({})).await?;
             let headings = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
@@ -48,7 +64,7 @@ fn patience(flags: &Flags) -> Duration {
 }
 
 /// The answer of the first member that gives one.
-async fn ask(flags: &Flags, method: &str, request: Value) -> Result<Value, Failure> {
+pub(super) async fn ask(flags: &Flags, method: &str, request: Value) -> Result<Value, Failure> {
     let mut failure: Failure = "no endpoint".into();
     for server in flags.servers()? {
         match one(flags, &server, method, &request).await {
@@ -59,7 +75,12 @@ async fn ask(flags: &Flags, method: &str, request: Value) -> Result<Value, Failu
     Err(failure)
 }
 
-async fn one(flags: &Flags, server: &Server, method: &str, request: &Value) -> Result<Value, Failure> {
+pub(super) async fn one(
+    flags: &Flags,
+    server: &Server,
+    method: &str,
+    request: &Value,
+) -> Result<Value, Failure> {
     let answer = timeout(patience(flags), server.call(method, request)).await;
     answer.map_err(|_| "context deadline exceeded")?
 }
@@ -80,20 +101,22 @@ fn behind(prefix: &[u8]) -> Vec<u8> {
     vec![0]
 }
 
-fn range(get: &Get) -> Value {
-    let mut request =
-        json!({"key": encode(&get.key), "keys_only": get.keys_only, "limit": get.limit.to_string()});
-    let end = match (&get.range_end, get.prefix) {
+fn key_range(keys: &Keys) -> Value {
+    let mut request = json!({"key": encode(if keys.key.is_empty() { "\0" } else { &keys.key })});
+    let end = match (&keys.range_end, keys.prefix) {
         (Some(end), _) => Some(end.clone().into_bytes()),
-        (None, true) => Some(behind(get.key.as_bytes())),
+        (None, true) => Some(behind(keys.key.as_bytes())),
         (None, false) => None,
     };
     if let Some(end) = end {
         request["range_end"] = STANDARD.encode(end).into();
     }
-    if get.key.is_empty() {
-        request["key"] = encode("\0").into();
-    }
+    request
+}
+
+fn range(get: &Get) -> Value {
+    let mut request = key_range(&get.keys);
+    (request["keys_only"], request["limit"]) = (get.keys_only.into(), get.limit.to_string().into());
     request
 }
 
@@ -116,7 +139,12 @@ fn print_range(flags: &Flags, get: &Get, answer: &Value) -> Result<(), Failure> 
     Ok(())
 }
 
-fn print(flags: &Flags, headings: &[&str], rows: &[Vec<String>], answer: &Value) -> Result<(), Failure> {
+pub(super) fn print(
+    flags: &Flags,
+    headings: &[&str],
+    rows: &[Vec<String>],
+    answer: &Value,
+) -> Result<(), Failure> {
     match flags.write_out {
         Format::Json => println!("{answer}"),
         Format::Table => print!("{}", table(headings, rows)),
@@ -126,7 +154,7 @@ fn print(flags: &Flags, headings: &[&str], rows: &[Vec<String>], answer: &Value)
 }
 
 /// Numbers of 64 bits come as text; those that are 0 do not come.
-fn number(value: &Value) -> u64 {
+pub(crate) fn number(value: &Value) -> u64 {
     value.as_str().and_then(|text| text.parse().ok()).or_else(|| value.as_u64()).unwrap_or_default()
 }
 

@@ -64,6 +64,27 @@ pub(super) enum Command {
         key: String,
         value: String,
     },
+    /// Deletes a key, or those of a range.
+    Del(Keys),
+    /// Discards the history before a revision.
+    #[command(visible_alias = "compact")]
+    Compaction {
+        revision: u64,
+        /// Accepted as in etcd; there is nothing to wait for.
+        #[arg(long)]
+        physical: bool,
+    },
+    /// Rewrites the files of each endpoint without what was compacted.
+    Defrag {
+        /// Of all members, instead of --endpoints.
+        #[arg(long)]
+        cluster: bool,
+    },
+    /// Alarm commands.
+    Alarm {
+        #[command(subcommand)]
+        command: Alarm,
+    },
     /// Membership commands.
     Member {
         #[command(subcommand)]
@@ -84,14 +105,20 @@ pub(super) enum Command {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Get {
+pub(super) struct Keys {
     #[arg(id = "stored_key", value_name = "KEY")]
     pub(super) key: String,
     /// The exclusive end of the range.
     pub(super) range_end: Option<String>,
-    /// Get all keys with this prefix.
+    /// All keys with this prefix.
     #[arg(long, conflicts_with = "range_end")]
     pub(super) prefix: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Get {
+    #[command(flatten)]
+    pub(super) keys: Keys,
     /// Print only keys.
     #[arg(long)]
     pub(super) keys_only: bool,
@@ -101,6 +128,14 @@ pub(super) struct Get {
     /// The maximum number of results; 0 for no limit.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     pub(super) limit: u64,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Alarm {
+    /// Lists all alarms.
+    List,
+    /// Disarms all alarms.
+    Disarm,
 }
 
 #[derive(Debug, Subcommand)]
@@ -149,7 +184,7 @@ impl Flags {
         urls.iter().map(|url| Server::new(url, tls.as_ref())).collect()
     }
 
-    fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
+    pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
         let file = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| variable(name).map(PathBuf::from));
         let Some(ca) = file(&self.cacert, "ETCDCTL_CACERT") else { return Ok(None) };
         let shown = match file(&self.cert, "ETCDCTL_CERT").zip(file(&self.key, "ETCDCTL_KEY")) {

@@ -4,6 +4,7 @@
 mod call;
 mod commands;
 mod flags;
+mod maintenance;
 mod table;
 
 use std::process::ExitCode;
@@ -11,6 +12,7 @@ use std::process::ExitCode;
 use clap::Parser;
 
 pub(crate) use call::Server;
+pub(crate) use commands::number;
 use flags::Flags;
 pub use flags::PKI_VARIABLE;
 

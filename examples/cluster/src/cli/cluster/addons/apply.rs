@@ -1,6 +1,7 @@
 //! Server-side apply of objects of any kind.
 
 use std::collections::HashMap;
+use std::fmt;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResource;
 use kube::Client;
@@ -22,18 +23,28 @@ pub(super) struct Applied {
     /// The path of its collection.
     path: String,
     name: String,
+    /// The [identity](super::folder::Listing::identity) of the directory that it was applied from; earlier releases recorded none.
+    #[serde(default)]
+    pub(super) directory: String,
+}
+
+impl fmt::Display for Applied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.path, self.name)
+    }
 }
 
 /// For one pass over the files.
 pub(super) struct Applier<'a> {
     client: &'a Client,
+    directory: &'a str,
     /// By API version.
     discovered: HashMap<String, Vec<APIResource>>,
 }
 
 impl<'a> Applier<'a> {
-    pub(super) fn new(client: &'a Client) -> Self {
-        Self { client, discovered: HashMap::new() }
+    pub(super) fn new(client: &'a Client, directory: &'a str) -> Self {
+        Self { client, directory, discovered: HashMap::new() }
     }
 
     /// The object's UID and place.
@@ -62,7 +73,10 @@ impl<'a> Applier<'a> {
             Err(kube::Error::Api(status)) => return Err(status.message.into()),
             stored => stored?,
         };
-        Ok((stored.metadata.uid.unwrap_or_default(), Applied { path, name: name.to_owned() }))
+        Ok((
+            stored.metadata.uid.unwrap_or_default(),
+            Applied { path, name: name.to_owned(), directory: self.directory.to_owned() },
+        ))
     }
 
     async fn resource(&mut self, version: &str, kind: &str) -> Result<Option<APIResource>, Failure> {
@@ -80,8 +94,15 @@ impl<'a> Applier<'a> {
         Ok(resources.find(|resource| resource.kind == kind && !resource.name.contains('/')).cloned())
     }
 
-    /// Deletes an object, unless it is another one by now.
-    pub(super) async fn prune(&self, uid: &str, Applied { path, name }: &Applied) -> Result<(), Failure> {
+    /// Deletes an object that `file` no longer has, unless it is another object by now, or came from another directory.
+    pub(super) async fn prune(&self, uid: &str, file: &str, applied: &Applied) -> Result<(), Failure> {
+        let Applied { path, name, directory } = applied;
+        if directory != self.directory {
+            tracing::warn!(
+                "addon {applied} stays, and is no longer managed: {file} was in another directory"
+            );
+            return Ok(());
+        }
         if NEVER_PRUNED.contains(&path.rsplit('/').next().unwrap_or_default()) {
             return Ok(());
         }
@@ -89,7 +110,9 @@ impl<'a> Applier<'a> {
             .preconditions(Preconditions { uid: Some(uid.to_owned()), resource_version: None });
         match self.client.request_text(Request::new(path).delete(name, &params)?).await {
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
-            deleted => Ok(deleted.map(drop)?),
+            deleted => {
+                Ok(deleted.map(|_| tracing::warn!("deleted addon {applied}: it is gone from {file}"))?)
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The files of the directory, and their objects.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
 use std::{fs, io};
@@ -17,9 +18,20 @@ const DEEPEST: usize = 4;
 /// By relative path, each with what tells that it has changed.
 pub(super) type Files = BTreeMap<String, (u64, SystemTime)>;
 
-pub(super) fn list(dir: &Path) -> io::Result<Files> {
-    let mut files = Files::new();
-    add(dir, "", &mut files).map(|()| files)
+/// The manifests of a directory.
+#[derive(Clone, PartialEq)]
+pub(super) struct Listing {
+    /// Differs for another path, and for another directory at the same path: one made anew, or the mount point under a missing disk.
+    pub(super) identity: String,
+    pub(super) files: Files,
+}
+
+pub(super) fn list(dir: &Path) -> io::Result<Listing> {
+    let (metadata, mut files) = (fs::metadata(dir)?, Files::new());
+    // Inode numbers are reused, and device numbers change at a reboot.
+    let created = metadata.created().ok().and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
+    let identity = format!("{}:{}:{}", metadata.ino(), created.unwrap_or_default().as_nanos(), dir.display());
+    add(dir, "", &mut files).map(|()| Listing { identity, files })
 }
 
 fn add(dir: &Path, prefix: &str, files: &mut Files) -> io::Result<()> {
@@ -32,7 +44,8 @@ fn add(dir: &Path, prefix: &str, files: &mut Files) -> io::Result<()> {
             continue;
         } else if path.is_dir() && prefix.matches('/').count() < DEEPEST {
             add(&path, &format!("{prefix}{name}/"), files)?;
-        } else if is_manifest {
+        } else if is_manifest || (path.is_symlink() && !path.exists()) {
+            // A dangling link is an error, since it may be to a directory of manifests.
             let metadata =
                 fs::metadata(&path).map_err(|error| io::Error::other(format!("{prefix}{name}: {error}")))?;
             files.insert(format!("{prefix}{name}"), (metadata.len(), metadata.modified()?));
@@ -83,6 +96,11 @@ mod tests {
         for name in ["a.yaml", ".a.yaml.swp", "a.yaml~", "README", "more/b.JSON"] {
             fs::write(dir.path().join(name), "").unwrap();
         }
-        assert_eq!(list(dir.path()).unwrap().into_keys().collect::<Vec<_>>(), ["a.yaml", "more/b.JSON"]);
+        assert_eq!(
+            list(dir.path()).unwrap().files.into_keys().collect::<Vec<_>>(),
+            ["a.yaml", "more/b.JSON"]
+        );
+        std::os::unix::fs::symlink("unmounted", dir.path().join("linked")).unwrap();
+        assert!(list(dir.path()).is_err());
     }
 }

@@ -1,12 +1,13 @@
 //! A directory of manifests that is kept applied.
 //!
-//! What this machine has applied is noted in its data directory, so that objects go with their manifests, also over a restart.
+//! What this machine has applied is noted in its data directory, so that objects go with their manifests, also over a restart. An
+//! object is pruned only from the very directory that it was applied from: a missing, new or different one is no order to delete.
 
 mod apply;
 mod folder;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kube::Client;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::{Flags, Parts, record};
 use crate::cli::{Failure, machine, reach};
 use apply::{Applied, Applier};
-use folder::Files;
+use folder::Listing;
 
 const INVENTORY: &str = "addons.json";
 /// After this time, what somebody has changed or deleted is put right.
@@ -28,11 +29,23 @@ type Inventory = BTreeMap<String, (String, Applied)>;
 
 pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) -> Result<(), Failure> {
     let dir = flags.addons_dir.clone().unwrap_or_else(|| flags.data_dir.join("addons"));
-    std::fs::create_dir_all(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    if flags.addons_dir.is_some() && !dir.exists() {
+        tracing::warn!("--addons-dir {} does not exist, and is created empty", dir.display());
+    }
+    // A directory that cannot be made is reported by the listing, and may come later.
+    let _ = std::fs::create_dir_all(&dir);
     let inventory = flags.data_dir.join(INVENTORY);
     let addons = Addons { admin, applied: record::read(&inventory)?.unwrap_or_default(), dir, inventory };
     parts.beside("addons", addons.run());
     Ok(())
+}
+
+/// The manifests in an `--addons-dir`, by relative path, for a backup; `None` if it has none.
+pub(super) fn for_backup(dir: &Path) -> Option<BTreeMap<String, PathBuf>> {
+    let listing = folder::list(dir)
+        .inspect_err(|error| tracing::warn!("the backup lacks the addons of {}: {error}", dir.display()));
+    let paths = listing.ok()?.files.into_keys().map(|name| (name.clone(), dir.join(name)));
+    Some(BTreeMap::from_iter(paths.filter(|(_, path)| path.is_file()))).filter(|files| !files.is_empty())
 }
 
 struct Addons {
@@ -65,9 +78,9 @@ impl Addons {
     }
 
     /// Applies all files and deletes what none has any more; what went wrong.
-    async fn sync(&mut self, files: &Files) -> BTreeSet<String> {
+    async fn sync(&mut self, Listing { identity, files }: &Listing) -> BTreeSet<String> {
         let (mut applier, mut now, mut problems) =
-            (Applier::new(&self.admin), Inventory::new(), BTreeSet::new());
+            (Applier::new(&self.admin, identity), Inventory::new(), BTreeSet::new());
         for file in files.keys() {
             let read = folder::objects(&self.dir.join(file))
                 .map_err(|error| problems.insert(format!("{file}: {error}")));
@@ -90,7 +103,7 @@ impl Addons {
             if !now.contains_key(uid)
                 && (!is_complete
                     || applier
-                        .prune(uid, applied)
+                        .prune(uid, file, applied)
                         .await
                         .map_err(|error| problems.insert(format!("{file}: {error}")))
                         .is_err())

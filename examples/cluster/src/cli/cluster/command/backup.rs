@@ -1,6 +1,6 @@
 //! `cluster backup`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
@@ -11,9 +11,15 @@ use crate::cli::cluster::maintenance::{BackupTarget, backups, store};
 use crate::cli::cluster::node_name;
 use crate::cli::progress::Progress;
 
+/// Words that are meant as a subcommand. A file of that name would hold all keys where nobody expects them.
+const VERBS: [&str; 22] = [
+    "create", "save", "new", "now", "take", "run", "restore", "delete", "remove", "rm", "prune", "clean",
+    "verify", "check", "status", "show", "get", "describe", "info", "schedule", "download", "help",
+];
+
 #[derive(Args, Debug)]
 pub(super) struct BackupCommand {
-    /// The file to create [default: a new one in --backup-dir].
+    /// The file to create [default: a new one in --backup-dir]. `list` is short for --list.
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
     /// Only list the backups in --backup-dir and in S3, the oldest first.
@@ -29,7 +35,11 @@ impl BackupCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (dir, terminal) = (&self.of.data_dir, Progress::new());
         let flags = self.flags.or_stored(dir)?;
-        if self.list {
+        let word = self.file.as_deref().and_then(Path::to_str).unwrap_or_default().to_lowercase();
+        if VERBS.contains(&word.as_str()) {
+            return Err(format!("`cluster backup` has no subcommand {word}: see --help, or write ./{word} for a file of that name").into());
+        }
+        if self.list || ["list", "ls"].contains(&word.as_str()) {
             let folder = flags.backup_dir(dir);
             Name::in_folder(&folder)
                 .iter()

@@ -1,68 +1,116 @@
 //! `cluster recover`: the surviving machine of a control plane becomes the whole of it.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
+use clap::Args;
+use jiff::Timestamp;
 use kube_store::raft::{MemberInfo, force_new_cluster};
 
 use super::DataDir;
 use crate::backup::Reason;
 use crate::cli::Failure;
-use crate::cli::cluster::group::{Seat, patiently};
+use crate::cli::cluster::group::{Members, Seat, patiently, peers};
 use crate::cli::cluster::maintenance::state::State;
 use crate::cli::cluster::maintenance::{self, backups, store};
-use crate::cli::cluster::{MaintenanceFlags, statics};
+use crate::cli::cluster::{Flags, MaintenanceFlags, fence, identities, statics};
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::StateDir;
 
-pub(super) async fn run(of: DataDir) -> Result<(), Failure> {
-    let (dir, flags, terminal) = (&of.data_dir, of.flags()?, Progress::new());
-    let mut seat = survivor(dir).await?;
-    let stopped = StateDir::open(dir).ok();
-    let [manifest, aside] = ["etcd.yaml", "etcd.yaml.old"].map(|name| flags.manifests().join(name));
-    // A running kubelet ends the pod whose manifest is gone. If this command is interrupted, a start brings that back.
-    match stopped {
-        Some(_) => _ = statics::retire(&flags, &["etcd"]).await?,
-        None if manifest.exists() => std::fs::rename(&manifest, &aside)?,
-        None => {}
+#[derive(Args, Debug)]
+pub(super) struct RecoverCommand {
+    /// Go on although the other control plane nodes cannot be asked, as when they have no power. Only if they are lost for good.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    of: DataDir,
+}
+
+impl RecoverCommand {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let (dir, flags, terminal) = (&self.of.data_dir, self.of.flags()?, Progress::new());
+        let mut seat = self.survivor().await?;
+        let stopped = StateDir::open(dir).ok();
+        let removed = with_etcd_stopped(&flags, stopped.is_some(), force_alone(&flags)).await?;
+        seat.sponsor = None;
+        seat.write(dir)?;
+        let names: Vec<String> = removed.into_iter().map(|member| member.name).collect();
+        terminal.say(&format!("{} is now the only etcd member; removed: {}", seat.node, names.join(" ")));
+        terminal.say("hand out admin.kubeconfig again: earlier copies would also trust the removed machines");
+        if stopped.is_some() {
+            terminal.say("start this machine's `cluster` as before");
+            return Ok(());
+        }
+        patiently(|| async {
+            Ok(super::status::client(&self.of).await?.request_text(super::status::readyz()?).await?)
+        })
+        .await?;
+        terminal.say("the API server is ready");
+        Ok(())
     }
-    let removed = force(dir).await;
+
+    /// This machine's seat, if no quorum is left.
+    async fn survivor(&self) -> Result<Seat, Failure> {
+        let dir = &self.of.data_dir;
+        State::read(dir)?;
+        let seat = Seat::read(dir)?.filter(|seat| seat.votes && store::exists(dir));
+        let seat = seat.ok_or_else(|| {
+            format!("{} holds no member of a control plane of several machines", dir.display())
+        })?;
+        maintenance::refuse_removed(dir)?;
+        if store::has_quorum(dir).await {
+            return Err("etcd has a quorum, so nothing was changed: remove a lost member with `etcdctl member remove`".into());
+        }
+        peers::check_recovery(&Members::new(dir, &seat)?.survey(dir).await?, self.force)?;
+        Ok(seat)
+    }
+}
+
+/// A running kubelet ends the pod whose manifest is gone. If this command is interrupted, a start brings that back.
+async fn with_etcd_stopped<T>(
+    flags: &Flags,
+    is_kubelet_stopped: bool,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let [manifest, aside] = ["etcd.yaml", "etcd.yaml.old"].map(|name| flags.manifests().join(name));
+    if is_kubelet_stopped {
+        statics::retire(flags, &["etcd"]).await?;
+    } else if manifest.exists() {
+        std::fs::rename(&manifest, &aside)?;
+    }
+    let outcome = work.await;
     if aside.exists() {
         std::fs::rename(&aside, &manifest)?;
     }
-    let names: Vec<String> = removed?.into_iter().map(|member| member.name).collect();
-    seat.sponsor = None;
-    seat.write(dir)?;
-    terminal.say(&format!("{} is now the only etcd member; removed: {}", seat.node, names.join(" ")));
-    if stopped.is_some() {
-        terminal.say("start this machine's `cluster` as before");
-        return Ok(());
-    }
-    patiently(|| async {
-        Ok(super::status::client(&of).await?.request_text(super::status::readyz()?).await?)
-    })
-    .await?;
-    terminal.say("the API server is ready");
-    Ok(())
+    outcome
 }
 
-async fn survivor(dir: &Path) -> Result<Seat, Failure> {
-    State::read(dir)?;
-    let seat = Seat::read(dir)?.filter(|seat| seat.votes && store::exists(dir));
-    let seat = seat
-        .ok_or_else(|| format!("{} holds no member of a control plane of several machines", dir.display()))?;
-    maintenance::refuse_removed(dir)?;
-    match store::has_quorum(dir).await {
-        true => Err(
-            "etcd has a quorum, so nothing was changed: remove a lost member with `etcdctl member remove`"
-                .into(),
-        ),
-        false => Ok(seat),
-    }
-}
-
-async fn force(dir: &Path) -> Result<Vec<MemberInfo>, Failure> {
+/// Removes the other members, which it returns, and fences them off.
+async fn force_alone(flags: &Flags) -> Result<Vec<MemberInfo>, Failure> {
+    let dir = &flags.data_dir;
     drop(patiently(|| store::open(dir)).await?);
     let (_, file) = backups::take(dir, &MaintenanceFlags::stored(dir)?, Reason::Recovery, None).await?;
     Progress::new().say(&format!("{} is written and verified", file.display()));
-    Ok(force_new_cluster(&mut store::open(dir).await?)?)
+    let removed = force_new_cluster(&mut store::open(dir).await?)?;
+    fence::reissue(dir, fence::advance(dir, Timestamp::now())?)?;
+    until_epoch_is_served(dir, flags.secure_port).await?;
+    identities::renew_kubeconfigs(flags)?;
+    Ok(removed)
+}
+
+/// Waits for a running API server to reload its certificate, so that no worker sees the recovered cluster without its epoch.
+async fn until_epoch_is_served(dir: &Path, port: u16) -> Result<(), Failure> {
+    let (address, ca) = (
+        SocketAddr::from(([127, 0, 0, 1], port)).to_string(),
+        std::fs::read_to_string(dir.join("pki/ca.crt"))?,
+    );
+    patiently(|| async {
+        match fence::offered(&address, &ca).await {
+            Ok(epochs) if epochs.last().copied() != fence::certified(dir) => {
+                Err("the API server does not reload its certificate".into())
+            }
+            _ => Ok(()),
+        }
+    })
+    .await
 }

@@ -1,8 +1,11 @@
 //! `cluster restore`.
 
+mod guard;
+
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ipnet::IpNet;
 use jiff::Timestamp;
 use kube_store::{Config, EmbeddedStore};
 
@@ -12,7 +15,7 @@ use crate::cli::Failure;
 use crate::cli::cluster::maintenance::state::{self, State};
 use crate::cli::cluster::maintenance::{BackupTarget, backups};
 use crate::cli::cluster::statics::{self, ROLES};
-use crate::cli::cluster::{node_name, ranges};
+use crate::cli::cluster::{Flags, fence, node_name, ranges, record};
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::{StateDir, make_private};
 
@@ -30,6 +33,15 @@ pub(super) struct RestoreCommand {
     /// Only check that it can be restored. The cluster may be running.
     #[arg(long)]
     dry_run: bool,
+    /// Restore although this is a worker, other control plane nodes run or cannot be asked, or a range overlaps a host network.
+    #[arg(long)]
+    force: bool,
+    /// The Service CIDR of a snapshot that does not record it.
+    #[arg(long, value_name = "CIDR")]
+    service_cidr: Option<IpNet>,
+    /// The pod CIDR of a snapshot that does not record it.
+    #[arg(long, value_name = "CIDR")]
+    cluster_cidr: Option<IpNet>,
     #[command(flatten)]
     of: DataDir,
     #[command(flatten)]
@@ -38,27 +50,61 @@ pub(super) struct RestoreCommand {
 
 impl RestoreCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (dir, terminal) = (&self.of.data_dir, Progress::new());
+        let dir = &self.of.data_dir;
         let is_new = !dir.exists();
         make_private(dir)?;
-        let staged =
-            self.stage(dir).await.map(|staged| (described(&staged), Some(staged).filter(|_| !self.dry_run)));
-        if is_new && !matches!(staged, Ok((_, Some(_)))) {
+        let outcome = self.restore().await;
+        if is_new && !dir.join(state::FILE).exists() {
+            record::remove(&dir.join("lock"))?;
             std::fs::remove_dir(dir)?;
         }
-        let (what, staged) = staged?;
-        let Some(staged) = staged else {
+        outcome
+    }
+
+    async fn restore(&self) -> Result<(), Failure> {
+        let (dir, terminal) = (&self.of.data_dir, Progress::new());
+        let (staged, flags) = (self.stage(dir).await?, self.of.flags()?);
+        let what = described(&staged);
+        let store = EmbeddedStore::open(staged.dir().join("store"), Config::default()).await?;
+        let restored = self.settle_ranges(&flags, &staged, &store).await?;
+        if self.dry_run {
             terminal.say(&format!("{what} can be restored"));
             return Ok(());
-        };
+        }
         let _ours = StateDir::open(dir)?;
-        if let Some(kept) = self.install(staged).await? {
+        if !self.force {
+            guard::check(&flags, &restored, &store).await?;
+        }
+        drop(store);
+        let has_addons = staged.dir().join("addons").exists();
+        if let Some(kept) = install(&flags, staged).await? {
             terminal.say(&format!("what it replaces is in {}", kept.display()));
+        }
+        if has_addons {
+            terminal.say(&format!("the files of its addons are in {}", dir.join("addons").display()));
         }
         terminal.say(&format!(
             "{what} is restored: start `cluster`, then `kubectl delete node` those that are gone"
         ));
         Ok(())
+    }
+
+    /// Records the ranges beside the staged store, which static pods could not ask; the flags of a cluster there.
+    async fn settle_ranges(
+        &self,
+        flags: &Flags,
+        staged: &Restore,
+        store: &EmbeddedStore,
+    ) -> Result<Flags, Failure> {
+        node_name::recall(flags);
+        let restored = Flags {
+            data_dir: staged.dir().to_owned(),
+            service_cidr: self.service_cidr.unwrap_or(flags.service_cidr),
+            cluster_cidr: self.cluster_cidr.unwrap_or(flags.cluster_cidr),
+            ..flags.clone()
+        };
+        let settled = ranges::settle(&restored, Some(store), &Progress::new()).await;
+        Ok(settled.map_err(|error| format!("{error}; nothing was changed"))?.0)
     }
 
     async fn stage(&self, dir: &Path) -> Result<Restore, Failure> {
@@ -67,30 +113,31 @@ impl RestoreCommand {
         let Some(name) = self.file.to_str().and_then(|file| file.strip_prefix("s3:")) else {
             return Ok(Restore::stage(&self.file, dir, &config).await?);
         };
-        let copy = tempfile::NamedTempFile::new_in(dir)?;
+        let copy = backups::temporary(dir)?;
         backups::download(&self.flags.clone().or_stored(dir)?, &name.parse()?, copy.path()).await?;
         Ok(Restore::stage(copy.path(), dir, &config).await?)
     }
+}
 
-    async fn install(&self, staged: Restore) -> Result<Option<PathBuf>, Failure> {
-        let (flags, dir) = (self.of.flags()?, &self.of.data_dir);
-        if dir.join("kubelet").exists() {
-            // The machine keeps its name, whatever the restored certificates say.
-            node_name::settle(&flags)?;
-        }
-        statics::retire(&flags, &ROLES).await?;
-        // From here on, an interrupted restore is lost data and no first start.
-        let mut state = State::default();
-        (state.has_store, state.program) = (true, state::program());
-        state.write(dir)?;
-        let manifests = ROLES.map(|role| format!("manifests/{role}.yaml.old"));
-        let outdated = Vec::from_iter(manifests.iter().map(String::as_str).chain(MEMBERSHIP));
-        let kept = staged.install(&outdated)?;
-        // Static pods could not ask the store for the ranges.
-        let store = EmbeddedStore::open(dir.join("store"), Config::default()).await?;
-        ranges::settle(&flags, Some(&store), &Progress::new()).await?;
-        Ok(kept)
+async fn install(flags: &Flags, staged: Restore) -> Result<Option<PathBuf>, Failure> {
+    let dir = &flags.data_dir;
+    if dir.join("kubelet").exists() {
+        // The machine keeps its name, whatever the restored certificates say.
+        node_name::settle(flags)?;
     }
+    // An etcd snapshot brings no PKI.
+    let pki_in = if staged.manifest().is_some() { staged.dir() } else { dir };
+    if pki_in.join("pki").exists() {
+        fence::store(pki_in, fence::stored(dir).unwrap_or_default())?;
+        fence::advance(pki_in, Timestamp::now())?;
+    }
+    statics::retire(flags, &ROLES).await?;
+    // From here on, an interrupted restore is lost data and no first start.
+    let mut state = State::default();
+    (state.has_store, state.program) = (true, state::program());
+    state.write(dir)?;
+    let manifests = ROLES.map(|role| format!("manifests/{role}.yaml.old"));
+    Ok(staged.install(&Vec::from_iter(manifests.iter().map(String::as_str).chain(MEMBERSHIP)))?)
 }
 
 fn described(staged: &Restore) -> String {

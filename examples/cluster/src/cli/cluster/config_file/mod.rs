@@ -48,6 +48,11 @@ pub(super) fn for_service(typed: &[String]) -> Result<Flags, clap::Error> {
     joined.map_or_else(|| parse(words()), Ok)
 }
 
+/// The command line of a cluster, with `--config`.
+pub(super) fn cluster_command() -> Command {
+    with_config(Flags::command())
+}
+
 /// Gives `--config` to every command that has `--data-dir`.
 fn with_config(command: Command) -> Command {
     let help = "A YAML file whose keys are the names of flags; the command line takes precedence [default: DATA_DIR/config.yaml]";

@@ -7,7 +7,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::Client;
-use kube::api::{Patch, PatchParams};
+use kube::api::{DynamicObject, Patch, PatchParams};
 use kube_ctrl_informer::{Known, Source};
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ pub(super) const LABEL: &str = "cluster.local/dns-port";
 const NAME: &str = "kube-dns-node";
 /// More addresses than this no slice may have; the nodes beyond it ask others' servers.
 const MOST: usize = 1000;
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_secs(5);
 /// After this time a slice that somebody has changed or deleted is put right.
 const RESYNC: Duration = Duration::from_secs(30);
 
@@ -28,7 +28,7 @@ const RESYNC: Duration = Duration::from_secs(30);
 type Machines = BTreeMap<String, (IpAddr, bool)>;
 
 /// Writes down who serves cluster DNS: this machine, which serves before its node is there, and all others that are known.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Servers {
     own: (String, IpAddr),
 }
@@ -43,17 +43,23 @@ impl Servers {
     /// go on serving meanwhile.
     pub(super) async fn begin(&self, client: &Client) -> Result<(), Failure> {
         let slices = objects::namespaced::<EndpointSlice>(client, "kube-system");
-        objects::create(&slices, self.slice(&Machines::new())).await.map(|_| ())
+        objects::ensure(&slices, self.slice(&Machines::new())).await
     }
 
     /// Writes down who there is.
     async fn write(&self, client: &Client, known: &Machines) -> Result<(), Failure> {
         let (slices, slice) =
             (objects::namespaced::<EndpointSlice>(client, "kube-system"), self.slice(known));
-        if !objects::create(&slices, slice.clone()).await? {
-            slices.patch(NAME, &PatchParams::default(), &Patch::Merge(slice)).await?;
+        let is_current = |stored: &DynamicObject| {
+            ["endpoints", "ports"].iter().all(|field| stored.data[field] == slice[field])
+        };
+        match slices.get_opt(NAME).await? {
+            Some(stored) if is_current(&stored) => Ok(()),
+            Some(_) => {
+                Ok(slices.patch(NAME, &PatchParams::default(), &Patch::Merge(slice)).await.map(drop)?)
+            }
+            None => objects::create(&slices, slice).await.map(drop),
         }
-        Ok(())
     }
 
     fn slice(&self, known: &Machines) -> Value {

@@ -10,7 +10,7 @@ use kube_netproxy::dns::Upstreams;
 use serde_json::json;
 
 use crate::cli::Failure;
-use crate::cli::cluster::objects::{create, namespaced};
+use crate::cli::cluster::objects::{ensure, namespaced};
 use crate::cli::rights::DNS_ACCOUNT;
 
 /// The ConfigMap in `kube-system`.
@@ -30,8 +30,8 @@ pub(super) async fn grant(admin: &Client) -> Result<(), Failure> {
         "rules": [{"verbs": ["list", "watch"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [MAP]}]});
     let binding = json!({"apiVersion": version, "kind": "RoleBinding", "metadata": {"name": name}, "roleRef": {"kind": "Role", "name": name},
         "subjects": [{"kind": "User", "name": DNS_ACCOUNT}, {"kind": "Group", "name": "system:nodes"}]});
-    create(&namespaced::<Role>(admin, "kube-system"), role).await?;
-    create(&namespaced::<RoleBinding>(admin, "kube-system"), binding).await.map(drop)
+    ensure(&namespaced::<Role>(admin, "kube-system"), role).await?;
+    ensure(&namespaced::<RoleBinding>(admin, "kube-system"), binding).await
 }
 
 /// Waits until the API server goes by that, a few milliseconds: a watch that is refused complains, and takes its time to try again.

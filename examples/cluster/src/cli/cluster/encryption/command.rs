@@ -11,12 +11,15 @@ use tokio::time::{Instant, sleep};
 
 use super::keyring::{CONFIGURATION, Keyring};
 use super::published::Published;
+use crate::cli::cluster::maintenance::state::State;
 use crate::cli::cluster::{group, objects};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, client, machine};
 
 /// How long all API servers may take to load new keys.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How long they may take to erase the earlier versions of Secrets, which rewrites each store's files.
+const ERASE_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 #[derive(Subcommand, Debug)]
 pub(in crate::cli::cluster) enum EncryptionCommand {
@@ -53,7 +56,7 @@ impl EncryptionCommand {
             (Self::Enable(_), Some(key)) => session.switch_to(Some(key)).await?,
             (Self::Enable(_) | Self::Rotate(_), _) => {
                 let key = session.keyring.add()?;
-                session.publish().await?;
+                session.publish(PATIENCE).await?;
                 session.switch_to(Some(key)).await?;
             }
             (Self::Disable(_), _) => session.switch_to(None).await?,
@@ -88,11 +91,11 @@ impl Session {
         Ok(Self { keyring: newer.map_or(Ok(own), |published| published.open(&pki))?, admin, pki })
     }
 
-    /// Lets a key that all have encrypt, or none. The key before it stays, for the store's history and backups of the store alone.
+    /// Lets a key that all have encrypt, or none. The key before it stays, for snapshots of the store alone.
     async fn switch_to(&mut self, key: Option<String>) -> Result<(), Failure> {
         let before = std::mem::replace(&mut self.keyring.active, key.clone());
         self.keyring.is_rewritten = false;
-        self.publish().await?;
+        self.publish(PATIENCE).await?;
         let count = self.rewrite().await?;
         Progress::new().say(&format!("{count} Secrets are rewritten"));
         if before != key {
@@ -101,12 +104,19 @@ impl Session {
                 .retain(|one| [&key, &before].iter().any(|kept| kept.as_ref() == Some(&one.name)));
         }
         self.keyring.is_rewritten = true;
-        self.publish().await
+        self.publish(if key.is_some() { ERASE_TIMEOUT } else { PATIENCE }).await?;
+        if key.is_some() {
+            Progress::new().say(match State::read(self.pki.parent().unwrap_or(&self.pki))?.external_store {
+                true => "their earlier versions stay in etcd's files and in backups: run `etcdctl compact` and `etcdctl defrag`",
+                false => "their earlier versions are erased from the store, but not from earlier backups",
+            });
+        }
+        Ok(())
     }
 
     /// Returns when all API servers have the keyring as it is now.
-    async fn publish(&mut self) -> Result<(), Failure> {
-        let (before, end) = (Published::get(&self.admin).await?, Instant::now() + PATIENCE);
+    async fn publish(&mut self, timeout: Duration) -> Result<(), Failure> {
+        let (before, end) = (Published::get(&self.admin).await?, Instant::now() + timeout);
         if before.as_ref().is_some_and(|before| before.generation() > self.keyring.generation) {
             return Err("another `cluster encryption` is changing the keys".into());
         }

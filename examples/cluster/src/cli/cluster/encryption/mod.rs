@@ -2,7 +2,8 @@
 //!
 //! Every API server reads a file of its machine, which at first encrypts nothing. `cluster encryption` publishes each new
 //! [`Keyring`], sealed, in a ConfigMap; every machine of the control plane writes it to its file, and confirms there when its
-//! server has loaded it. A key encrypts only after all can decrypt with it.
+//! server has loaded it. A key encrypts only after all can decrypt with it. Once all Secrets are rewritten, each machine erases the
+//! earlier versions from its store's files before it confirms.
 
 mod command;
 mod keyring;
@@ -17,6 +18,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
 use kube_ctrl_informer::{Known, Source, seed_for};
 
+use super::maintenance::store;
 use super::{Flags, Parts, Store, record};
 use crate::cli::{Failure, machine, reach};
 pub(super) use command::EncryptionCommand;
@@ -62,6 +64,7 @@ pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) {
         return;
     }
     let (pki, node) = (flags.data_dir.join("pki"), machine::host_name());
+    let own_store = (!matches!(flags.store, Store::Etcd(_))).then(|| flags.data_dir.clone());
     let source = Source::new(admin.clone(), "/api/v1/namespaces/kube-system/configmaps", seed_for(&node));
     let mut known =
         Known::<ConfigMap, _>::of(source.fields(format!("metadata.name={}", published::NAME)), Published::of);
@@ -69,8 +72,9 @@ pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) {
         let (mut is_settled, mut told) = (true, None);
         loop {
             let published = known.changed(Some(LOOK[usize::from(is_settled)])).await.values().next();
-            let result =
-                follow(published, &pki, &node, &admin).await.map_err(|error| reach::explained(&*error));
+            let result = follow(published, &pki, own_store.as_deref(), &node, &admin)
+                .await
+                .map_err(|error| reach::explained(&*error));
             is_settled = result == Ok(true);
             if let Some(error) = result.as_ref().err().filter(|error| told.as_ref() != Some(*error)) {
                 tracing::warn!(error, "failed to follow the encryption keys, retrying");
@@ -80,10 +84,11 @@ pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) {
     });
 }
 
-/// One step; whether nothing is left to do.
+/// One step; whether nothing is left to do. `own_store` is the data directory, unless the store is an external etcd.
 async fn follow(
     published: Option<&Published>,
     pki: &Path,
+    own_store: Option<&Path>,
     node: &str,
     admin: &Client,
 ) -> Result<bool, Failure> {
@@ -102,6 +107,9 @@ async fn follow(
     let metrics = admin.request_text(http::Request::get("/metrics").body(Vec::new())?).await?;
     let is_loaded = metrics.contains(&own.digest());
     if is_loaded {
+        if let Some(dir) = own_store.filter(|_| own.is_rewritten && own.active.is_some()) {
+            store::erase_history(dir).await?;
+        }
         Published::confirm(admin, node, own.generation).await?;
     }
     Ok(is_loaded)

@@ -1,15 +1,20 @@
 //! How a machine's store gets into the group, and out of it.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_store::raft::{MemberInfo, RaftStore};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::net::TcpStream;
 
+use super::peers::{Peer, PeerState};
 use super::seat::{CLIENTS, url};
 use super::{Seat, patiently};
+use crate::cli::cluster::maintenance::store;
 use crate::cli::etcdctl::Server;
 use crate::cli::{Failure, etcd_member};
 
@@ -32,6 +37,12 @@ struct Member {
     #[serde(rename = "peerURLs")]
     peer_urls: Vec<String>,
     is_learner: bool,
+}
+
+impl From<MemberInfo> for Member {
+    fn from(MemberInfo { id, name, peer_urls, learner, .. }: MemberInfo) -> Self {
+        Self { id: id.to_string(), name, peer_urls, is_learner: learner }
+    }
 }
 
 impl Member {
@@ -97,6 +108,40 @@ impl Members {
             self.call(successor, "remove", json!({"ID": own.id})).await.map(drop)
         })
         .await
+    }
+
+    /// Asks the other voters that this machine's member knows of, whether that member runs or not.
+    pub(in crate::cli::cluster) async fn survey(&self, dir: &Path) -> Result<Vec<Peer>, Failure> {
+        let members = match store::call(dir, "cluster/member/list", json!({})).await {
+            Ok(list) => Vec::deserialize(&list["members"])?,
+            Err(_) => {
+                RaftStore::stored_members(&store::open(dir).await?)?.into_iter().map(Member::from).collect()
+            }
+        };
+        let others =
+            members.iter().filter(|member| !member.is_learner && member.address() != Some(self.seat.address));
+        let ask = async |member: &Member| {
+            let state = match member.address() {
+                Some(address) => self.state_of(address).await,
+                None => PeerState::Unknown("its peer URL has no IP address".into()),
+            };
+            Peer { name: member.name.clone(), state }
+        };
+        Ok(futures::future::join_all(others.map(ask)).await)
+    }
+
+    async fn state_of(&self, address: IpAddr) -> PeerState {
+        match tokio::time::timeout(PATIENCE / 2, TcpStream::connect((address, CLIENTS))).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return PeerState::Stopped,
+            Ok(Err(error)) => return PeerState::Unknown(error.to_string()),
+            Err(_) => return PeerState::Unknown("connection timed out".into()),
+        }
+        if self.list(address).await.is_ok() {
+            return PeerState::HasQuorum;
+        }
+        let answer = self.call(address, "list", json!({})).await;
+        answer.map_or_else(|error| PeerState::Unknown(error.to_string()), |_| PeerState::Running)
     }
 
     /// Whether the member at `address` answers.

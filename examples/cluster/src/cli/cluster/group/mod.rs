@@ -6,6 +6,7 @@
 mod founding;
 mod keys;
 mod members;
+pub(super) mod peers;
 mod seal;
 mod seat;
 

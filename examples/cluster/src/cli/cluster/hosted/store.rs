@@ -37,7 +37,13 @@ pub(in crate::cli::cluster) async fn serve(
         }
     }
     let member = Member { name: node, client_urls: vec![URL.to_owned()], peer_urls: Vec::new() };
-    let config = ServerConfig { member, max_request_bytes: MAX_REQUEST_BYTES, ..ServerConfig::default() };
+    let config = ServerConfig {
+        member,
+        max_request_bytes: MAX_REQUEST_BYTES,
+        quota_bytes: flags.options.quota_bytes(),
+        space_alarm_blocks_puts: false,
+        ..ServerConfig::default()
+    };
     Ok(async move {
         if places.is_empty() {
             return Ok(());

@@ -9,6 +9,7 @@ use kube_netproxy_ingress::{Config, gateway_class, gateway_definitions};
 use serde_json::json;
 
 use crate::cli::Failure;
+use crate::cli::cluster::built_in::BuiltIn;
 use crate::cli::cluster::{Flags, objects};
 
 const CLASS: &str = "cluster";
@@ -18,37 +19,46 @@ const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 const BY_FLAG: &str = "cluster.local/ingress-class";
 const APPROVAL: &str = "api-approved.kubernetes.io";
 
-pub(super) async fn make(flags: &Flags, admin: &Client) -> Result<(), Failure> {
-    let (classes, controller) = (objects::all::<IngressClass>(admin), Config::default().controller);
+pub(super) async fn reconcile(flags: &Flags, built_in: &mut BuiltIn<'_>) {
+    let further = flags.features.ingress_class.clone();
+    let kept = [&[CLASS.to_owned()], &further[..]].concat();
+    built_in.keep("the IngressClasses", move |admin| create_classes(admin, further.clone())).await;
+    built_in.once("former IngressClasses", move |admin| remove_classes(admin, kept.clone())).await;
+    if flags.gateway_api {
+        built_in.keep("the Gateway API", install_gateway_api).await;
+    } else {
+        built_in.once("the Gateway API", async |admin| disown_definitions(&admin).await).await;
+    }
+}
+
+async fn create_classes(admin: Client, further: Vec<String>) -> Result<(), Failure> {
+    let (classes, controller) = (objects::all::<IngressClass>(&admin), Config::default().controller);
     let known = classes.list(&ListParams::default()).await?.items;
     let class = |name: &str, annotations| {
         json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": controller},
             "metadata": {"name": name, "annotations": annotations}})
     };
     // New Ingresses get the default class where they name none; those from before have none.
-    objects::create(
-        &classes,
-        class(CLASS, json!({DEFAULT: (!objects::has_default(&known, DEFAULT)).to_string()})),
-    )
-    .await?;
-    for name in &flags.features.ingress_class {
-        objects::create(&classes, class(name, json!({BY_FLAG: "true"}))).await?;
-        if known
-            .iter()
-            .any(|class| class.name_any() == *name && class.data["spec"]["controller"] != controller)
-        {
-            tracing::warn!(
-                "--ingress-class {name} has no effect while another controller has that IngressClass"
-            );
-        }
+    let is_default = !objects::has_default(&known, DEFAULT);
+    objects::ensure(&classes, class(CLASS, json!({DEFAULT: is_default.to_string()}))).await?;
+    for name in &further {
+        objects::ensure(&classes, class(name, json!({BY_FLAG: "true"}))).await?;
     }
-    remove_classes(admin, &[&[CLASS.to_owned()], &flags.features.ingress_class[..]].concat()).await?;
-    gateway_api(flags, admin).await
+    let is_taken = |class: &&DynamicObject| {
+        further.contains(&class.name_any()) && class.data["spec"]["controller"] != controller
+    };
+    match known.iter().find(is_taken).map(ResourceExt::name_any) {
+        Some(name) => Err(format!(
+            "--ingress-class {name} has no effect while another controller has that IngressClass"
+        )
+        .into()),
+        None => Ok(()),
+    }
 }
 
 /// Removes the IngressClasses that this program has made, but for those `kept`.
-pub(in crate::cli::cluster) async fn remove_classes(admin: &Client, kept: &[String]) -> Result<(), Failure> {
-    let classes = objects::all::<IngressClass>(admin);
+pub(in crate::cli::cluster) async fn remove_classes(admin: Client, kept: Vec<String>) -> Result<(), Failure> {
+    let classes = objects::all::<IngressClass>(&admin);
     let is_ours = |class: &DynamicObject| {
         class.data["spec"]["controller"] == Config::default().controller
             && (class.name_any() == CLASS || class.annotations().contains_key(BY_FLAG))
@@ -64,25 +74,28 @@ pub(in crate::cli::cluster) async fn remove_classes(admin: &Client, kept: &[Stri
     Ok(())
 }
 
-/// Brings the kinds of the Gateway API, as far as they are missing, and a class that is served here.
-async fn gateway_api(flags: &Flags, admin: &Client) -> Result<(), Failure> {
+/// Creates the missing CRDs of the Gateway API, and a class that is served here. One that is refused does not hold up the others.
+async fn install_gateway_api(admin: Client) -> Result<(), Failure> {
+    let (definitions, mut outcome) = (objects::all::<CustomResourceDefinition>(&admin), Ok(()));
+    for definition in gateway_definitions() {
+        outcome = outcome.and(objects::ensure(&definitions, definition).await);
+    }
+    let kind = GroupVersionKind::gvk("gateway.networking.k8s.io", "v1", "GatewayClass");
+    let classes = Api::all_with(admin.clone(), &ApiResource::from_gvk_with_plural(&kind, "gatewayclasses"));
+    let class = gateway_class(CLASS, &Config::default().controller);
+    outcome.and(disown_definitions(&admin).await).and(objects::ensure(&classes, class).await)
+}
+
+async fn disown_definitions(admin: &Client) -> Result<(), Failure> {
     let definitions = objects::all::<CustomResourceDefinition>(admin);
-    for mut definition in gateway_definitions() {
-        let name = definition["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        let approval = definition["metadata"]["annotations"][APPROVAL].clone();
-        if flags.gateway_api {
-            objects::create(&definitions, definition.take()).await?;
-        }
-        let is_ours = |crd: &DynamicObject| json!(crd.annotations().get(APPROVAL)) == approval;
-        if let Some(crd) = definitions.get_opt(&name).await?.filter(is_ours) {
+    for definition in gateway_definitions() {
+        let metadata = &definition["metadata"];
+        let is_ours =
+            |crd: &DynamicObject| json!(crd.annotations().get(APPROVAL)) == metadata["annotations"][APPROVAL];
+        let stored = definitions.get_opt(metadata["name"].as_str().unwrap_or_default()).await?;
+        if let Some(crd) = stored.filter(is_ours) {
             disown(&definitions, &crd).await?;
         }
-    }
-    if flags.gateway_api {
-        let kind = GroupVersionKind::gvk("gateway.networking.k8s.io", "v1", "GatewayClass");
-        let classes =
-            Api::all_with(admin.clone(), &ApiResource::from_gvk_with_plural(&kind, "gatewayclasses"));
-        objects::create(&classes, gateway_class(CLASS, &Config::default().controller)).await?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding};
+use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::api::ListParams;
 use kube::{Client, ResourceExt};
 use kube_ctrl_informer::Key;
@@ -23,23 +23,17 @@ fn nodes() -> Value {
     json!({"kind": "Group", "name": "system:nodes"})
 }
 
-fn role_and_binding(kind: &str, name: &str, rules: &Value, subject: &Value) -> [Value; 2] {
-    let binding = json!({"apiVersion": VERSION, "kind": format!("{kind}Binding"), "metadata": {"name": name},
-        "roleRef": {"kind": kind, "name": name}, "subjects": [subject]});
-    [json!({"apiVersion": VERSION, "kind": kind, "metadata": {"name": name}, "rules": rules}), binding]
-}
-
-async fn grant(admin: &Client, name: &str, rules: Value, subject: Value) -> Result<(), Failure> {
-    let [role, binding] = role_and_binding("ClusterRole", name, &rules, &subject);
-    objects::put(&objects::all::<ClusterRole>(admin), role).await?;
-    objects::put(&objects::all::<ClusterRoleBinding>(admin), binding).await
+fn role_and_binding(rules: &Value) -> [Value; 2] {
+    let binding = json!({"apiVersion": VERSION, "kind": "RoleBinding", "metadata": {"name": SECRETS},
+        "roleRef": {"kind": "Role", "name": SECRETS}, "subjects": [nodes()]});
+    [json!({"apiVersion": VERSION, "kind": "Role", "metadata": {"name": SECRETS}, "rules": rules}), binding]
 }
 
 /// Lets the proxy make a load balancer for each Gateway.
 pub(super) async fn gateway_addresses(admin: &Client) -> Result<(), Failure> {
-    let rules = json!([{"verbs": ["create", "patch", "delete"], "apiGroups": ["", "discovery.k8s.io"], "resources": ["services", "endpointslices"]}]);
+    let rule = json!({"verbs": ["create", "patch", "delete"], "apiGroups": ["", "discovery.k8s.io"], "resources": ["services", "endpointslices"]});
     let account = json!({"kind": "ServiceAccount", "name": rights::INGRESS, "namespace": "kube-system"});
-    grant(admin, "cluster:gateway-addresses", rules, account).await?;
+    rights::grant(admin, "cluster:gateway-addresses", &[rule], &account).await?;
     rights::until_allowed(
         admin,
         &format!("system:serviceaccount:kube-system:{}", rights::INGRESS),
@@ -53,11 +47,11 @@ pub(super) async fn gateway_addresses(admin: &Client) -> Result<(), Failure> {
 pub(super) async fn routes(admin: &Client) -> Result<(), Failure> {
     let rule = |group: &str, resources: &[&str]| json!({"verbs": ["list", "watch"], "apiGroups": [group], "resources": resources});
     let gateways = ["gatewayclasses", "gateways", "httproutes", "grpcroutes", "referencegrants"];
-    let rules = json!([
+    let rules = [
         rule("networking.k8s.io", &["ingresses", "ingressclasses"]),
-        rule("gateway.networking.k8s.io", &gateways)
-    ]);
-    grant(admin, "cluster:nodes-serve-ingress", rules, nodes()).await
+        rule("gateway.networking.k8s.io", &gateways),
+    ];
+    rights::grant(admin, "cluster:nodes-serve-ingress", &rules, &nodes()).await
 }
 
 /// Lets nodes watch the Secrets that are `used`, while this machine leads and there are workers.
@@ -114,7 +108,7 @@ async fn write(admin: &Client, used: BTreeSet<Key>) -> Result<(), Failure> {
 async fn replace(admin: &Client, namespace: &str, rules: Option<Value>) -> Result<(), Failure> {
     let (roles, bindings) =
         (objects::namespaced::<Role>(admin, namespace), objects::namespaced::<RoleBinding>(admin, namespace));
-    let Some([role, binding]) = rules.map(|rules| role_and_binding("Role", SECRETS, &rules, &nodes())) else {
+    let Some([role, binding]) = rules.map(|rules| role_and_binding(&rules)) else {
         objects::delete_if(&bindings, SECRETS, |_| true).await?;
         return objects::delete_if(&roles, SECRETS, |_| true).await;
     };

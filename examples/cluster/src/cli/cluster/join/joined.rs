@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::servers::Servers;
 use super::settings::Settings;
 use crate::cli::cluster::command::JoinFlags;
+use crate::cli::cluster::fence::Epoch;
 use crate::cli::cluster::{Flags, RoleOptions, Runtime, record};
 use crate::cli::{Failure, client};
 
@@ -28,6 +29,9 @@ pub(super) struct Joined {
     /// The API servers that the cluster has had since, the latest first.
     #[serde(default)]
     pub(super) others: Vec<String>,
+    /// The latest recovery that this node has seen; it uses no API server from before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) recovery: Option<Epoch>,
     /// Its CA, PEM.
     pub(super) ca: String,
     pub(super) node_name: String,
@@ -53,6 +57,7 @@ impl Joined {
         let joined = Self {
             server: info.server,
             others: Vec::new(),
+            recovery: None,
             ca: info.ca_pem,
             node_name,
             node_ip: None,
@@ -114,7 +119,9 @@ impl Joined {
     /// The way to whichever API server answers.
     pub(super) async fn servers(&self) -> Result<Servers, Failure> {
         let config = client::config(Self::kubeconfig((&self.server, &self.ca), &json!({}))?).await?;
-        Ok(Servers::new(config, &self.others).await)
+        let servers = Servers::new(config, &self.ca, self.recovery);
+        servers.look(&self.others).await;
+        Ok(servers)
     }
 
     /// The first machine's flags, as far as they are about a node.

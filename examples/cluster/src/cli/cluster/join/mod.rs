@@ -22,7 +22,9 @@ use tokio_util::sync::CancellationToken;
 use super::command::JoinFlags;
 use super::group::{self, Keys, Seat};
 use super::lifecycle::{self, start_again};
-use super::{Flags, Parts, beside_control_plane, control_plane, encryption, host, identities, statics};
+use super::{
+    Flags, Parts, beside_control_plane, control_plane, encryption, fence, host, identities, statics,
+};
 use crate::cli::Failure;
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::StateDir;
@@ -76,6 +78,7 @@ async fn as_node(
     let (dir, servers) = (&flags.data_dir, joined.servers().await?);
     let identity = discover::identity(&joined, flags, &servers).await?;
     joined.settings = discover::settings(&joined, &identity.client()).await;
+    joined.recovery = servers.epoch();
     joined.write(dir)?;
     forget_token(flags);
     host::start(&joined.flags(dir)?, parts, progress).await?;
@@ -101,9 +104,13 @@ async fn with_control_plane(
     if let (None, Some(token), Some(key)) = (Seat::read(dir)?, &flags.token, &flags.certificate_key) {
         let newcomer = discover::newcomer(&joined.server, &joined.ca, token).await?;
         let (keys, seat) = Keys::download(&newcomer, key, &joined.node_name, &own).await?;
+        let sponsor = seat.server(seat.sponsor.unwrap_or(seat.address));
+        let epochs = fence::offered(sponsor.trim_start_matches("https://"), &joined.ca).await;
+        let epochs = epochs.map_err(|error| format!("the API server at {sponsor}: {error}"))?;
         // Keys alone would look like a cluster of its own, and a seat without keys would make new ones.
         joined.write(dir)?;
         keys.write(dir)?;
+        fence::store(dir, epochs)?;
         seat.write(dir)?;
     }
     let own = group::seated(own)?;
@@ -114,7 +121,7 @@ async fn with_control_plane(
     if Seat::read(dir)?.is_some_and(|seat| !seat.votes) {
         encryption::fetch(&own, &identities::admin_of(&own, &joined.server).await?).await?;
     }
-    control_plane::prepare(&own).await?;
+    control_plane::prepare(&own, parts).await?;
     let control_plane = statics::start(&own, parts, progress).await?;
     refresh_settings(joined, dir, &control_plane.admin()).await?;
     beside_control_plane(&own, &control_plane, parts, progress).await?;

@@ -72,16 +72,20 @@ pub(super) async fn follow_servers(mut joined: Joined, dir: PathBuf, servers: Se
     let slices = Source::all::<EndpointSlice>(client, seed_for(&joined.node_name));
     let mut known = Known::of(slices.fields("metadata.namespace=default,metadata.name=kubernetes"), urls);
     loop {
+        let before = joined.clone();
         if let Ok(slices) = tokio::time::timeout(LOOK, known.changed(None)).await {
             let now: Vec<_> = slices.values().flatten().cloned().collect();
             // When all are switched off one by one, the last to go need not be the first to come back.
             let earlier = joined.others.iter().filter(|url| !now.contains(url));
             joined.others = now.iter().chain(earlier).take(REMEMBERED).cloned().collect();
-            if let Err(error) = joined.write(&dir) {
-                tracing::warn!(%error, "failed to save the API server list");
-            }
         }
         servers.look(&joined.others).await;
+        joined.recovery = servers.epoch();
+        if joined != before
+            && let Err(error) = joined.write(&dir)
+        {
+            tracing::warn!(%error, "failed to save the API server list");
+        }
     }
 }
 

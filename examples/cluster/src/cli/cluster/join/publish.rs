@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::settings::Settings;
 use crate::cli::cluster::control_plane::ControlPlane;
 use crate::cli::cluster::group::{Keys, Seat};
-use crate::cli::cluster::{Flags, Parts, dns, objects, settings as shown};
+use crate::cli::cluster::{Flags, Parts, api_server_names, dns, objects, settings as shown};
 use crate::cli::{Failure, reach};
 
 /// Between two attempts.
@@ -134,6 +134,8 @@ async fn own_roles(client: &Client) -> Result<(), Failure> {
         json!({"verbs": ["approve"], "apiGroups": [certificates], "resources": ["signers"],
             "resourceNames": ["kubernetes.io/kubelet-serving"]}),
         json!({"verbs": ["get"], "apiGroups": [""], "resources": ["services", "endpoints"]}),
+        json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"],
+            "resourceNames": [api_server_names::CONFIG_MAP]}),
     ];
     let of_nodes = |verb: &str| [json!({"verbs": [verb], "apiGroups": [""], "resources": ["nodes"]})];
     let account = json!({"kind": "ServiceAccount", "name": APPROVER, "namespace": "kube-system"});

@@ -9,20 +9,25 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
 use http::{Request, Uri};
 use http_body_util::{BodyStream, StreamBody};
 use kube::client::Body;
 use kube::{Client, Config};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::cli::cluster::fence::{self, Epoch};
 use crate::cli::{Failure, reach};
 
 /// How long a server may take to say that it is ready.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// After so many looks without an answer, connections are made anew.
 const OUTAGE: u8 = 2;
+/// How often the certificate of a server that stays ready is checked for a newer epoch.
+const EPOCH_CHECK: Duration = Duration::from_secs(60);
 
 /// The API servers of a cluster, of which one is in use.
 #[derive(Clone)]
@@ -33,27 +38,48 @@ pub(super) struct Servers {
     used: Arc<Mutex<(Uri, CancellationToken)>>,
     /// How many looks in a row it has not been ready at.
     misses: Arc<AtomicU8>,
-    /// The client that has asked it, with its connection.
-    probe: Arc<Mutex<Option<(Uri, Client)>>>,
+    probe: Arc<Mutex<Option<Probe>>>,
+    ca_pem: Arc<str>,
+    /// The latest recovery seen. Every connection requires its name.
+    epoch: Arc<Mutex<Option<Epoch>>>,
+    /// The server that was last reported for being from before that.
+    fenced: Arc<Mutex<Option<Uri>>>,
+}
+
+/// The client, with its connection, that has found a server ready.
+struct Probe {
+    url: Uri,
+    client: Client,
+    since: Instant,
 }
 
 impl Servers {
-    /// Begins with `first`, unless only one of the `others` is ready.
-    pub(super) async fn new(first: Config, others: &[String]) -> Self {
-        let used = Arc::new(Mutex::new((first.cluster_url.clone(), CancellationToken::new())));
-        let servers = Self { first: Arc::new(first), used, misses: Arc::default(), probe: Arc::default() };
-        servers.look(others).await;
-        servers
+    /// Uses `first` until a [look](Self::look) finds it unready.
+    pub(super) fn new(first: Config, ca_pem: &str, epoch: Option<Epoch>) -> Self {
+        Self {
+            used: Arc::new(Mutex::new((first.cluster_url.clone(), CancellationToken::new()))),
+            first: Arc::new(first),
+            misses: Arc::default(),
+            probe: Arc::default(),
+            ca_pem: ca_pem.into(),
+            epoch: Arc::new(Mutex::new(epoch)),
+            fenced: Arc::default(),
+        }
+    }
+
+    pub(super) fn epoch(&self) -> Option<Epoch> {
+        *self.epoch.lock()
     }
 
     /// A client with these credentials. What is under way when its server is left ends, and is not sent again.
     pub(super) fn client(&self, config: Config) -> Client {
-        let (servers, mut made) = (self.clone(), None::<(Uri, Client)>);
+        let (servers, mut made) = (self.clone(), None::<((Uri, Option<Epoch>), Client)>);
         let send = move |request: Request<Body>| {
             let (url, left) = servers.used.lock().clone();
-            let kept = made.take().filter(|(of, _)| *of == url);
-            let client = kept.map_or_else(|| connect(&config, &url), |(_, client)| Ok(client));
-            made = client.as_ref().ok().map(|client| (url.clone(), client.clone()));
+            let target = (url.clone(), servers.epoch());
+            let kept = made.take().filter(|(of, _)| *of == target);
+            let client = kept.map_or_else(|| connect(&config, &url, target.1), |(_, client)| Ok(client));
+            made = client.as_ref().ok().map(|client| (target, client.clone()));
             async move {
                 let answer = left.run_until_cancelled(client?.send(request)).await;
                 let answer = answer.ok_or_else(|| format!("no answer from {url}: reconnecting"))??;
@@ -87,23 +113,54 @@ impl Servers {
     }
 
     async fn if_ready(&self, url: Uri) -> Option<Uri> {
-        let kept = self.probe.lock().take_if(|(of, _)| *of == url).map(|(_, client)| client);
-        let client = kept.or_else(|| connect(&self.first, &url).ok())?;
+        let kept = self.probe.lock().take_if(|probe| probe.url == url);
+        let (probe, epoch) = match kept.filter(|probe| probe.since.elapsed() < EPOCH_CHECK) {
+            Some(probe) => (probe, self.epoch()),
+            None => {
+                let epoch = self.epoch_for(&url).await;
+                let client = connect(&self.first, &url, epoch).ok()?;
+                (Probe { url: url.clone(), client, since: Instant::now() }, epoch)
+            }
+        };
         let request = Request::get("/readyz").body(Body::empty()).ok()?;
-        let answer = tokio::time::timeout(PATIENCE, client.send(request)).await.ok()?.ok()?;
-        answer.status().is_success().then(|| self.probe.lock().insert((url, client)).0.clone())
+        let answer = tokio::time::timeout(PATIENCE, probe.client.send(request)).await.ok()?.ok()?;
+        if !answer.status().is_success() || epoch < self.epoch() {
+            return None;
+        }
+        if std::mem::replace(&mut *self.epoch.lock(), epoch) != epoch {
+            // Open connections may lead to a server from before the recovery.
+            std::mem::take(&mut self.used.lock().1).cancel();
+        }
+        *self.probe.lock() = Some(probe);
+        Some(url)
+    }
+
+    /// The epoch to require of a server: its own if that is newer than the one seen.
+    async fn epoch_for(&self, url: &Uri) -> Option<Epoch> {
+        let address = format!("{}:{}", url.host().unwrap_or_default(), url.port_u16().unwrap_or(443));
+        let handshake =
+            OptionFuture::from((!self.ca_pem.is_empty()).then(|| fence::offered(&address, &self.ca_pem)));
+        let Some(Ok(mut offered)) = handshake.await else { return self.epoch() };
+        let (offered, seen) = (offered.pop(), self.epoch());
+        if offered < seen && self.fenced.lock().replace(url.clone()).as_ref() != Some(url) {
+            tracing::warn!(
+                "the API server at {url} is from before the cluster's last recovery or restore, and is not used"
+            );
+        }
+        offered.max(seen)
     }
 }
 
-fn connect(config: &Config, url: &Uri) -> kube::Result<Client> {
+fn connect(config: &Config, url: &Uri, epoch: Option<Epoch>) -> kube::Result<Client> {
     let mut config = config.clone();
     config.cluster_url = url.clone();
     config.headers.retain(|(name, _)| name != http::header::USER_AGENT);
     config.headers.push(reach::user_agent("kubelet"));
     // A node may have the address of a former server by now, and a certificate for it. None gets one for this name.
     if url.authority().is_some_and(|address| address.as_str().parse::<SocketAddr>().is_ok()) {
-        config.tls_server_name = Some("kubernetes.default.svc".into());
+        config.tls_server_name = Some(fence::API_SERVER_NAME.into());
     }
+    config.tls_server_name = epoch.map(Epoch::server_name).or(config.tls_server_name);
     reach::client(config)
 }
 
@@ -137,7 +194,7 @@ mod tests {
         let others = [server(Arc::new(500.into())).await, server(Arc::new(202.into())).await];
         let mut config = Config::new(server(first.clone()).await.parse().unwrap());
         config.root_cert = Some(Vec::new());
-        let servers = Servers::new(config.clone(), &others).await;
+        let servers = Servers::new(config.clone(), "", None);
         let client = servers.client(config);
         let ask = async || client.send(Request::new(Body::empty())).await.unwrap();
         let watch = ask().await;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use tempfile::NamedTempFile;
 use tokio::time::sleep;
 
 use super::report::Report;
@@ -12,7 +13,7 @@ pub(in crate::cli::cluster) use super::s3::{download, list as list_remote, uploa
 use super::{MaintenanceFlags, store};
 use crate::backup::{Backup, Name, Reason};
 use crate::cli::cluster::group::Seat;
-use crate::cli::cluster::{Flags, record};
+use crate::cli::cluster::{Flags, addons, record};
 use crate::cli::state_dir::make_private;
 use crate::cli::{Failure, machine, reach};
 
@@ -30,10 +31,10 @@ pub(in crate::cli::cluster) async fn take(
 ) -> Result<(Name, PathBuf), Failure> {
     let (folder, mut backup) = (flags.backup_dir(dir), Backup::new(dir, node(dir)?, Timestamp::now()));
     backup.recipients.clone_from(&flags.target.backup_recipient);
-    [dir, &folder].into_iter().for_each(remove_abandoned);
+    backup.addons = flags.addons_dir.as_deref().and_then(addons::for_backup);
+    [folder.as_path()].into_iter().chain(file.as_deref().and_then(Path::parent)).for_each(remove_abandoned);
     // Not in the backup directory, which may be meant for encrypted files only.
-    let snapshot = tempfile::Builder::new().prefix(PARTIAL).tempfile_in(dir);
-    let snapshot = snapshot.map_err(|error| format!("{}: {error}", dir.display()))?;
+    let snapshot = temporary(dir)?;
     store::save(dir, snapshot.reopen()?).await?;
     if file.is_none() && !folder.exists() {
         make_private(&folder)?;
@@ -46,6 +47,13 @@ pub(in crate::cli::cluster) async fn take(
         record::remove(&folder.join(expired.to_string()))?;
     }
     Ok((name, file))
+}
+
+/// A file in `dir` that a later call removes if this process is killed.
+pub(in crate::cli::cluster) fn temporary(dir: &Path) -> Result<NamedTempFile, Failure> {
+    remove_abandoned(dir);
+    let file = tempfile::Builder::new().prefix(PARTIAL).tempfile_in(dir);
+    Ok(file.map_err(|error| format!("{}: {error}", dir.display()))?)
 }
 
 fn node(dir: &Path) -> Result<String, Failure> {

@@ -33,6 +33,10 @@ pub struct MaintenanceFlags {
     /// 127.0.0.1:10263].
     #[arg(long, value_name = "IP:PORT")]
     maintenance_metrics_address: Option<SocketAddr>,
+    /// The cluster's `--addons-dir`, for its backups.
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli::cluster) addons_dir: Option<PathBuf>,
 }
 
 /// Where backups go, and who can read them.
@@ -109,6 +113,7 @@ impl MaintenanceFlags {
     fn or_stored(self, dir: &Path) -> Result<Self, Failure> {
         let stored = Self::stored(dir)?;
         Ok(Self {
+            addons_dir: stored.addons_dir,
             tls_san: either(self.tls_san, stored.tls_san),
             target: self.target.or(stored.target),
             backup_interval: self.backup_interval.or(stored.backup_interval),

@@ -3,6 +3,7 @@
 pub(super) mod backups;
 mod flags;
 pub(super) mod keys;
+pub(super) mod quota;
 mod renewal;
 mod report;
 mod s3;
@@ -16,7 +17,7 @@ use jiff::Timestamp;
 use kube_api::pki::Pki;
 
 use super::{Flags, Store, group, join};
-use crate::backup::Reason;
+use crate::backup::{Reason, Restore};
 use crate::cli::Failure;
 use crate::cli::etcd_member::Removed;
 use crate::cli::progress::Progress;
@@ -34,6 +35,9 @@ pub(super) async fn prepare(flags: &Flags) -> Result<(), Failure> {
     let (dir, on_disk) = (&flags.data_dir, matches!(flags.store, Store::Embedded | Store::RocksDb));
     let (mut state, program) = (State::read(dir)?, state::program());
     super::store::check(flags)?;
+    if let Err(error) = Restore::remove_abandoned(dir) {
+        tracing::warn!(%error, "failed to remove the files of a killed restore");
+    }
     if on_disk {
         state.refuse_loss(dir)?;
         refuse_removed(dir)?;
@@ -50,6 +54,7 @@ pub(super) async fn prepare(flags: &Flags) -> Result<(), Failure> {
         // A CA that is due is renewed now, or the process would start twice.
         Pki::open(dir.join("pki"), Timestamp::now())?;
     }
+    state.had_external_store = state.has_external_objects();
     (state.program, state.keys, state.is_ready) = (program, keys::digest(dir), false);
     state.server = flags.kubeconfigs_server();
     state.external_store = matches!(flags.store, Store::Etcd(_));

@@ -28,6 +28,8 @@ pub(in crate::cli::cluster) struct State {
     pub(in crate::cli::cluster) has_store: bool,
     /// Whether the last start was with `--store etcd=`.
     pub(in crate::cli::cluster) external_store: bool,
+    /// Whether an earlier start with it was complete.
+    pub(super) had_external_store: bool,
     /// The digest of the CAs and service account keys that the process started with; none on a worker.
     pub(in crate::cli::cluster) keys: Option<String>,
     /// Whether that start is complete.
@@ -64,8 +66,20 @@ impl State {
         record::write(&dir.join(FILE), &Self { format: FORMAT, version, ..self.clone() })
     }
 
+    pub(super) fn has_external_objects(&self) -> bool {
+        self.had_external_store || (self.external_store && self.is_ready)
+    }
+
     /// Refuses a directory that had a store and a CA, and lacks one of them.
     pub(super) fn refuse_loss(&self, dir: &Path) -> Result<(), Failure> {
+        // An empty or stale store would have the kubelet stop every pod.
+        if self.has_external_objects() {
+            return Err(format!(
+                "this cluster's objects are in an external etcd: give --store etcd=URL again, or delete {} to go on without them",
+                dir.join(FILE).display()
+            )
+            .into());
+        }
         let is_member = Seat::read(dir)?.is_some_and(|seat| seat.votes);
         let has_ca = self.keys.is_none()
             || ["ca.crt", "ca.key"].iter().any(|file| dir.join("pki").join(file).exists());
@@ -105,6 +119,8 @@ mod tests {
         assert!(refusal().unwrap().contains("/pki is lost"));
         kube_api::pki::Pki::open(dir.join("pki"), jiff::Timestamp::now()).unwrap();
         assert_eq!(refusal(), None);
+        State { external_store: true, is_ready: true, ..State::default() }.write(dir).unwrap();
+        assert!(refusal().unwrap().contains("give --store etcd=URL again"));
         std::fs::write(dir.join(FILE), r#"{"format": 99, "version": "9.0.0", "keys": []}"#).unwrap();
         assert!(refusal().unwrap().contains("format 99 of release 9.0.0"));
     }

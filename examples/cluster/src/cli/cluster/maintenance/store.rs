@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kube_store::engine::{Format, LogEngine};
-use kube_store::snapshot;
+use kube_store::{Store, snapshot};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -38,10 +38,40 @@ pub(in crate::cli::cluster) async fn call(
     method: &str,
     request: Value,
 ) -> Result<Value, Failure> {
+    call_within(PATIENCE, dir, method, request).await
+}
+
+async fn call_within(limit: Duration, dir: &Path, method: &str, request: Value) -> Result<Value, Failure> {
     let socket = Socket::of(dir)?;
-    timeout(PATIENCE, Server::new(&socket.url(), None)?.call(method, &request))
+    timeout(limit, Server::new(&socket.url(), None)?.call(method, &request))
         .await
         .map_err(|_| "request timed out")?
+}
+
+/// Compacts up to `revision`, unless somebody has already.
+pub(super) async fn compact(dir: &Path, revision: &Value) -> Result<(), Failure> {
+    match call_within(SNAPSHOT_PATIENCE, dir, "kv/compaction", json!({"revision": revision})).await {
+        Err(error) if !error.to_string().contains("has been compacted") => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Removes every overwritten and deleted value from this machine's files.
+pub(in crate::cli::cluster) async fn erase_history(dir: &Path) -> Result<(), Failure> {
+    // A read, unlike a status, makes a member catch up first.
+    let read = call(dir, "kv/range", json!({"key": "AA==", "count_only": true})).await?;
+    compact(dir, &read["header"]["revision"]).await?;
+    // The first may only finish a defragmentation that began before the compaction.
+    for _ in 0..2 {
+        call_within(SNAPSHOT_PATIENCE, dir, "maintenance/defragment", json!({})).await?;
+    }
+    Ok(())
+}
+
+/// The object at `GROUP/PLURAL/[NAMESPACE/]NAME` of a store that no API server has opened; null if it is missing or encrypted.
+pub(in crate::cli::cluster) async fn peek(store: &dyn Store, path: &str) -> Result<Value, Failure> {
+    let found = kube_api::peek(store, format!("/registry/{path}")).await?;
+    Ok(found.and_then(|found| serde_json::from_slice(&found).ok()).unwrap_or_default())
 }
 
 pub(in crate::cli::cluster) async fn has_quorum(dir: &Path) -> bool {

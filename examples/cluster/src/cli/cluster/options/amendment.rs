@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::role::{self, API_SERVER, CONTROLLER_MANAGER, Role, SCHEDULER};
 use crate::cli::cluster::Flags;
+use crate::cli::cluster::maintenance::quota;
 use crate::cli::{Failure, demo_image};
 
 const ANNOTATION: &str = "cluster.local/options";
@@ -37,7 +38,10 @@ pub(in crate::cli::cluster) fn amendments(flags: &Flags) -> Vec<Amendment> {
     let options = &flags.options;
     let mut api_server = flags.api_server_arguments(&Path::new(OWN).join("pki"));
     api_server.push("--wait-for-etcd".to_owned());
+    let mut etcd = vec![format!("--quota-reserve-bytes={}", quota::RESERVE_BYTES)];
+    etcd.extend(options.store_quota.map(|bytes| format!("--quota-backend-bytes={bytes}")));
     vec![
+        Amendment { role: "etcd", arguments: etcd, mounts: BTreeMap::new() },
         Amendment::new(&API_SERVER, api_server, &options.kube_apiserver_arg),
         Amendment::new(
             &CONTROLLER_MANAGER,

@@ -13,6 +13,7 @@ use clap::{Args, Parser};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use super::maintenance::quota;
 use super::{Flags, Part, encryption};
 use crate::cli::Failure;
 use crate::cli::programs::{kube_apiserver, kube_controller_manager, kubelet};
@@ -30,6 +31,10 @@ pub struct RoleOptions {
     #[arg(long, value_parser = |text: &str| kube_apiserver::emulated_version(text).map(|level| level.to_string()), value_name = "VERSION")]
     #[serde(skip_serializing_if = "Option::is_none")]
     emulated_version: Option<String>,
+    /// The most that this machine's store holds, history included, such as 16Gi. Give all control plane nodes the same [default: 8Gi].
+    #[arg(long, alias = "quota-backend-bytes", value_parser = quota::parse, value_name = "SIZE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) store_quota: Option<u64>,
     /// Labels of this node, set at every start.
     #[arg(long, value_delimiter = ',', value_parser = node::label, value_name = "KEY=VALUE")]
     node_label: Vec<String>,
@@ -74,6 +79,7 @@ impl RoleOptions {
         let or = |given: &Vec<String>, earlier| if given.is_empty() { earlier } else { given.clone() };
         Self {
             emulated_version: self.emulated_version.clone().or(earlier.emulated_version),
+            store_quota: self.store_quota.or(earlier.store_quota),
             node_label: or(&self.node_label, earlier.node_label),
             node_taint: or(&self.node_taint, earlier.node_taint),
             kube_apiserver_arg: or(&self.kube_apiserver_arg, earlier.kube_apiserver_arg),
@@ -90,7 +96,8 @@ impl RoleOptions {
     /// Refuses the arguments of roles that a worker does not run.
     pub(super) fn check_worker(&self) -> Result<(), Failure> {
         let lists = [&self.kube_apiserver_arg, &self.kube_controller_manager_arg, &self.kube_scheduler_arg];
-        let version = self.version_argument();
+        let version =
+            self.version_argument().or(self.store_quota.map(|bytes| format!("--store-quota={bytes}")));
         let first = lists.into_iter().flatten().chain(&version).find(|argument| !argument.is_empty());
         first.map_or(Ok(()), |argument| {
             Err(format!("{argument} is for the control plane, and this machine is a worker").into())
@@ -99,6 +106,10 @@ impl RoleOptions {
 
     fn version_argument(&self) -> Option<String> {
         self.emulated_version.as_ref().map(|version| format!("--emulated-version={version}"))
+    }
+
+    pub(super) fn quota_bytes(&self) -> u64 {
+        self.store_quota.unwrap_or(quota::DEFAULT_BYTES)
     }
 
     pub(super) fn has_taints(&self) -> bool {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::second::{self, Second};
+use crate::cli::cluster::maintenance::store::peek;
 use crate::cli::cluster::{Flags, join, record};
 use crate::cli::{Failure, machine};
 
@@ -72,14 +73,13 @@ impl Stored {
 
     /// Data folders of format versions 1 and 2 have no such file. The API server cannot be asked: it needs the Service range to start.
     async fn in_store(store: &dyn Store) -> Result<Self, Failure> {
-        let get = async |path: &str| -> Result<Value, Failure> {
-            let found = kube_api::peek(store, format!("/registry/core/{path}")).await?;
-            Ok(found.and_then(|found| serde_json::from_slice(&found).ok()).unwrap_or_default())
-        };
-        let service = get("services/default/kubernetes").await?;
-        let node = get(&format!("nodes/{}", machine::host_name())).await?;
+        let service = peek(store, "core/services/default/kubernetes").await?;
+        let node = peek(store, &format!("core/nodes/{}", machine::host_name())).await?;
         let address = |text: &Value| text.as_str()?.split('/').next()?.parse().ok();
-        let (ranges, second) = join::published_ranges(get("configmaps/kube-system/kubeadm-config").await?);
+        let (mut ranges, second) =
+            join::published_ranges(peek(store, "core/configmaps/kube-system/kubeadm-config").await?);
+        let recorded = peek(store, "networking.k8s.io/servicecidrs/kubernetes").await?;
+        ranges[0] = ranges[0].or_else(|| recorded["spec"]["cidrs"][0].as_str()?.parse().ok());
         Ok(Self {
             ranges,
             second,

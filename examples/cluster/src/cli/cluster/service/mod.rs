@@ -1,15 +1,17 @@
 //! `cluster service`: the cluster, or this machine's node, as a unit of systemd.
 
+mod merge;
 mod unit;
 
 use std::fs::{self, Permissions};
+use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use clap::Subcommand;
 use tokio::process::Command;
 
-use super::{Flags, join, record};
+use super::{Flags, config_file, join, record};
 use crate::cli::progress::Progress;
 use crate::cli::{Failure, kubeconfig, machine, state_dir, systemd};
 
@@ -21,8 +23,11 @@ const PROGRAM: &str = "/usr/local/bin/cluster";
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceCommand {
     /// Copy this program to /usr/local/bin and run it as a systemd service, now and at every boot. On a machine that has joined a
-    /// cluster the unit runs `cluster join`. Run it again to change the flags or to upgrade.
+    /// cluster the unit runs `cluster join`. Run it again to upgrade or to change flags; those that are not given again stay.
     Install {
+        /// Drop the flags and environment variables of the installed unit.
+        #[arg(long)]
+        reset_flags: bool,
         /// The flags that `cluster` is to be started with.
         #[arg(allow_hyphen_values = true, trailing_var_arg = true, value_name = "FLAGS")]
         flags: Vec<String>,
@@ -40,7 +45,11 @@ impl ServiceCommand {
             return Err("only root can install or remove a systemd unit".into());
         }
         match (self, installed()?) {
-            (Self::Install { flags }, _) => install(flags).await,
+            (Self::Install { reset_flags, mut flags }, installed) => {
+                // After another flag it is among the trailing ones.
+                let resets = flags.extract_if(.., |word| word == "--reset-flags").count() > 0 || reset_flags;
+                install(flags, installed.filter(|_| !resets)).await
+            }
             (Self::Uninstall, Some(_)) => uninstall().await,
             (Self::Uninstall, None) => Err(format!("{UNIT} does not exist").into()),
         }
@@ -53,12 +62,41 @@ fn installed() -> Result<Option<String>, Failure> {
         Ok(text) if !text.starts_with(unit::MARK) => {
             Err(format!("{UNIT} was not written by this program: remove it first").into())
         }
-        text => Ok(text.ok()),
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("{UNIT}: {error}").into()),
     }
 }
 
-async fn install(typed: Vec<String>) -> Result<(), Failure> {
-    let flags = super::config_file::for_service(&typed);
+/// The flags of the installed unit that were not typed again, and then the typed ones. Changes to the directory that they are
+/// relative to.
+fn with_earlier(mut typed: Vec<String>, unit: &str) -> Result<Vec<String>, Failure> {
+    let (command, terminal) = (config_file::cluster_command(), Progress::new());
+    let earlier = unit::arguments(unit);
+    let earlier = earlier.strip_prefix(&["join".to_owned()]).unwrap_or(&earlier);
+    let merge::Merged { kept, replaced } = merge::merge(&command, earlier, &typed);
+    if !replaced.is_empty() {
+        terminal.say(&format!("replacing {}", replaced.join(" ")));
+    }
+    if !kept.is_empty() {
+        terminal.say(&format!("keeping {} (--reset-flags drops them)", kept.join(" ")));
+        let (here, there) = (std::env::current_dir()?, unit::working_directory(unit));
+        if here != there {
+            typed = merge::with_absolute_paths(&command, &typed, &here);
+            // As in the unit, a directory that is gone means the root.
+            std::env::set_current_dir(&there).or_else(|_| std::env::set_current_dir("/"))?;
+        }
+    }
+    Ok([kept, typed].concat())
+}
+
+async fn install(mut typed: Vec<String>, installed: Option<String>) -> Result<(), Failure> {
+    let mut earlier_environment = String::new();
+    if let Some(unit) = &installed {
+        typed = with_earlier(typed, unit)?;
+        earlier_environment = fs::read_to_string(format!("{UNIT}.env")).unwrap_or_default();
+    }
+    let flags = config_file::for_service(&typed);
     let flags =
         flags.map_err(|error| error.to_string().trim_start_matches("error: ").trim_end().to_owned())?;
     if flags.clean || flags.certificates_only {
@@ -67,9 +105,9 @@ async fn install(typed: Vec<String>) -> Result<(), Failure> {
     let arguments = arguments(typed, &flags)?;
     refuse_other_process(&flags.data_dir).await?;
     copy_program()?;
-    let environment = std::env::vars().filter(|(name, _)| unit::is_passed_on(name));
+    let environment = Vec::from_iter(std::env::vars().filter(|(name, _)| unit::is_passed_on(name)));
     let text = unit::text(PROGRAM, &arguments, &std::env::current_dir()?, &flags.data_dir);
-    write(&format!("{UNIT}.env"), &unit::environment(environment), 0o600)?;
+    write(&format!("{UNIT}.env"), &unit::environment(&earlier_environment, &environment), 0o600)?;
     write(UNIT, &text, 0o644)?;
     systemctl(&["daemon-reload"]).await?;
     systemctl(&["enable", "--quiet", NAME]).await?;

@@ -1,6 +1,6 @@
 //! The text of the unit. Pure.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Its first line, by which it is known.
 pub(super) const MARK: &str =
@@ -43,6 +43,29 @@ WantedBy=multi-user.target
     )
 }
 
+/// The arguments that [`text`] has written into a unit.
+pub(super) fn arguments(unit: &str) -> Vec<String> {
+    let line = setting(unit, "ExecStart=").replace("$$", "$");
+    let (mut words, mut chars, mut is_quoted) = (vec![String::new()], line.chars(), false);
+    while let (Some(next), Some(word)) = (chars.next(), words.last_mut()) {
+        match next {
+            '"' => is_quoted = !is_quoted,
+            '\\' => word.extend(chars.next().map(|escaped| if escaped == 'n' { '\n' } else { escaped })),
+            ' ' if !is_quoted => words.push(String::new()),
+            other => word.push(other),
+        }
+    }
+    words.split_off(1)
+}
+
+pub(super) fn working_directory(unit: &str) -> PathBuf {
+    setting(unit, "WorkingDirectory=-").into()
+}
+
+fn setting(unit: &str, prefix: &str) -> String {
+    unit.lines().find_map(|line| line.strip_prefix(prefix)).unwrap_or_default().replace("%%", "%")
+}
+
 /// Whether a unit runs this data folder.
 pub(super) fn is_for(unit: &str, data_dir: &Path) -> bool {
     unit.lines().any(|line| line == needs(data_dir))
@@ -61,10 +84,13 @@ pub(super) fn is_passed_on(name: &str) -> bool {
             && ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].contains(&name))
 }
 
-/// An `EnvironmentFile`, kept apart since a proxy's address may hold a password.
-pub(super) fn environment(variables: impl Iterator<Item = (String, String)>) -> String {
+/// An `EnvironmentFile`, kept apart since a proxy's address may hold a password. The lines of `earlier` stay unless their variable
+/// is set again, since sudo drops most variables.
+pub(super) fn environment(earlier: &str, variables: &[(String, String)]) -> String {
+    let is_kept = |line: &&str| !variables.iter().any(|(name, _)| line.starts_with(&format!("{name}=")));
+    let kept = earlier.lines().filter(is_kept).fold(String::new(), |text, line| text + line + "\n");
     let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"");
-    variables.fold(String::new(), |text, (name, value)| text + &name + "=\"" + &escaped(&value) + "\"\n")
+    variables.iter().fold(kept, |text, (name, value)| text + name + "=\"" + &escaped(value) + "\"\n")
 }
 
 fn quoted(word: &str) -> String {
@@ -87,5 +113,17 @@ mod tests {
             r#"ExecStart=/bin/cluster --data-dir "/srv/my $$tate" "--eviction-hard=nodefs.available<5%%""#;
         assert!(unit.lines().any(|line| line == expected), "{unit}");
         assert!(is_for(&unit, Path::new("/srv/my $tate")) && !is_for(&unit, Path::new("/srv/my")));
+    }
+
+    #[test]
+    fn arguments_and_environment_of_an_installed_unit_are_read_back() {
+        let typed = ["--a", "", "x \"y\" \\n\n", "$$%%5%"].map(String::from);
+        let unit = text("/bin/cluster", &typed, Path::new("/my 5%"), Path::new("/data"));
+        assert_eq!((arguments(&unit), working_directory(&unit)), (typed.to_vec(), "/my 5%".into()));
+        let set = [("RUST_LOG".to_owned(), "info".to_owned())];
+        assert_eq!(
+            environment("NO_PROXY=\"a\"\nRUST_LOG=\"debug\"\n", &set),
+            "NO_PROXY=\"a\"\nRUST_LOG=\"info\"\n"
+        );
     }
 }

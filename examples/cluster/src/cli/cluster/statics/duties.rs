@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
+use kube::{Client, ResourceExt};
 use kube_ctrl::ControllerManager;
 use kube_ctrl_informer::leader::{self, Candidate};
 use kube_node::identity::ClusterInfo;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::cluster::control_plane::{self, ControlPlane, until};
+use crate::cli::cluster::control_plane::{self, ControlPlane, is_ready_in_time, until};
 use crate::cli::cluster::group::{LABEL, Seat};
 use crate::cli::cluster::server::Server;
 use crate::cli::cluster::{Flags, Parts, join, metrics, objects};
@@ -26,19 +27,31 @@ pub(super) async fn start(
     control_plane: &ControlPlane,
     parts: &mut Parts,
 ) -> Result<(), Failure> {
-    let (api, admin) = (control_plane.api.clone(), control_plane.admin());
-    control_plane::make_classes(flags, &admin).await?;
+    let api = control_plane.api.clone();
+    control_plane::make_classes(flags, &mut control_plane.built_in(parts)).await;
     let volumes = control_plane::with_volumes(flags, manager(&api));
     let ready = volumes.ready();
     parts.spawn("volumes", volumes.run(parts.shutdown.clone()));
     let info = ClusterInfo::new(flags.server(), control_plane.pki.ca_pem());
     let duties = Duties { api, info, flags: flags.clone() };
     if let Some(seat) = seat {
-        let label = Patch::Merge(json!({"metadata": {"labels": {LABEL: ""}}}));
-        objects::all::<Node>(&admin).patch(&seat.node, &PatchParams::default(), &label).await?;
+        let node = seat.node.clone();
+        control_plane
+            .built_in(parts)
+            .keep("the node's control plane label", move |admin| label(admin, node.clone()))
+            .await;
     }
     parts.spawn("controllers of the machine", duties.run(seat.cloned(), parts.shutdown.clone()));
-    until(ready).await
+    is_ready_in_time("the volume provisioner", until(ready)).await.map(drop)
+}
+
+async fn label(admin: Client, node: String) -> Result<(), Failure> {
+    let nodes = objects::all::<Node>(&admin);
+    if !nodes.get_metadata(&node).await?.labels().contains_key(LABEL) {
+        let label = Patch::Merge(json!({"metadata": {"labels": {LABEL: ""}}}));
+        nodes.patch(&node, &PatchParams::default(), &label).await?;
+    }
+    Ok(())
 }
 
 /// One without any of upstream's controllers.

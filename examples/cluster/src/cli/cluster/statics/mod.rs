@@ -12,11 +12,12 @@ mod revision;
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Namespace;
 use kube_node::seam::Runtime as Seam;
 
-use super::control_plane::{self, ControlPlane, until};
+use super::control_plane::{self, ControlPlane, is_ready_in_time, until};
 use super::group::{Members, Seat};
-use super::{Flags, Parts, Runtime, dns, identities, maintenance, mesh, node, proxy};
+use super::{Flags, Parts, Runtime, dns, identities, maintenance, mesh, node, objects, pod_network, proxy};
 use crate::cli::progress::Progress;
 use crate::cli::state_dir::make_private;
 use crate::cli::{Failure, demo_image, etcd_member, machine, rights};
@@ -52,9 +53,14 @@ pub(super) async fn start(
     let runtime = node::open_runtime(flags, gate, parts, progress).await?;
     let (seat, program) = (Seat::read(&flags.data_dir)?, program(&*runtime).await?);
     let config = node::first_config(flags, &host, dns::address(flags))?;
+    let agent = async {
+        let ready = node::run_agent(flags, &control_plane, runtime.clone(), config, parts).await?;
+        until_api_answers(&control_plane.api.impatient_admin()).await;
+        pod_network::until_up(flags, ready).await
+    };
     let running = async {
         tokio::select! {
-            ready = node::run_agent(flags, &control_plane, runtime.clone(), config, parts) => ready.map(drop),
+            ready = agent => ready.map(drop),
             never = crashes::report(&*runtime) => match never {},
         }
     };
@@ -63,20 +69,28 @@ pub(super) async fn start(
         "control plane",
         &format!("{} as static pods of {host}, from {}", ROLES.join(", "), flags.manifests().display()),
     );
-    control_plane::grant(flags, &control_plane).await?;
+    control_plane::grant(flags, &mut control_plane.built_in(parts)).await;
     let services = control_plane.client("system:kube-proxy", &[]);
     proxy::start(flags, services.clone(), &host, parts, progress).await?;
     let others = mesh::start(flags, services, &host, parts, progress).await?;
     dns::start(flags, &control_plane, others, parts, progress).await?;
     duties::start(flags, seat.as_ref(), &control_plane, parts).await?;
     if let Some(enforced) = enforced {
-        until(enforced).await?;
+        is_ready_in_time("network policy enforcement", until(enforced)).await?;
     }
     revision::rolled_out(flags, &control_plane.admin(), &host).await;
     Ok(control_plane)
 }
 
-/// Writes the manifests that are not there, and waits for the kubelet, which starts them and is ready when they answer.
+/// Waits for a read that needs the store. No admission can refuse that, unlike the kubelet's registration.
+async fn until_api_answers(admin: &kube::Client) {
+    let namespaces = objects::all::<Namespace>(admin);
+    while namespaces.get("kube-system").await.is_err() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Writes the manifests that are not there, and waits for `agent`: the kubelet, which starts them, and the API server.
 async fn bring_up(
     flags: &Flags,
     plan: &Plan<'_>,

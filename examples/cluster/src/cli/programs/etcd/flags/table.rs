@@ -1,4 +1,4 @@
-//! All flags: etcd's of 3.4 to 3.6, and one of ours.
+//! All flags: etcd's of 3.4 to 3.6, and two of ours.
 //!
 //! A flag sets something; or it means nothing here, and a note says why if it is given; or taking it would mislead, and it is
 //! refused. What comes twice in etcd, for clients and for other members, is one row.
@@ -260,6 +260,12 @@ const FLAGS: &[Flag] = &[
         Kind::Number,
         "The storage quota, above which writes are rejected; 0 for 2 GiB, negative for no limit [0].",
         set!(quota_backend_bytes = number),
+    ),
+    sets(
+        "quota-reserve-bytes",
+        Kind::Number,
+        "Room beyond the quota for overwrites that grow little; with it a NOSPACE alarm blocks no writes [0].",
+        set!(quota_reserve_bytes = number),
     ),
     sets(
         "auto-compaction-mode",

@@ -1,0 +1,7 @@
+//! The program `cluster` on one machine, operated with mistakes and in the wrong order. Its containers are simulated.
+
+mod addons;
+mod backups;
+mod machine;
+mod startup;
+mod store;

@@ -1,0 +1,76 @@
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::machine::{Machine, Output, assert_refused, until};
+
+fn create_config_map(machine: &Machine, namespace: &str, bytes: usize) -> Output {
+    let metadata = json!({"generateName": "filler-", "namespace": namespace});
+    machine.create(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"a": "x".repeat(bytes)}}))
+}
+
+#[tokio::test]
+async fn store_at_its_quota_restarts_and_recovers_when_objects_are_deleted() {
+    let Some(mut machine) = Machine::new().await else { return };
+    machine.start("--store-quota 16Mi").await;
+    machine.kubectl("create namespace full").unwrap();
+    (0..10).for_each(|_| _ = create_config_map(&machine, "full", 900_000).unwrap());
+
+    machine.start("--store-quota 8Mi").await;
+    assert!(machine.log().contains(" is Ready"));
+    assert_refused(create_config_map(&machine, "default", 1), "of 8388608 bytes are used");
+    until(|| machine.log().contains("raise --store-quota")).await;
+    machine.kubectl("delete namespace full --wait=false").unwrap();
+    until(|| create_config_map(&machine, "default", 900_000).is_ok()).await;
+}
+
+#[tokio::test]
+async fn etcdctl_deletes_compacts_defragments_and_disarms() {
+    let Some(mut machine) = Machine::new().await else { return };
+    machine.start("").await;
+    ["put /mine/a 1", "put /mine/b 2"].iter().for_each(|line| _ = machine.etcdctl(line).unwrap());
+    assert_eq!(machine.etcdctl("del /mine/ --prefix").unwrap(), "2\n");
+    let read: Value = serde_json::from_str(&machine.etcdctl("get /mine/a -w json").unwrap()).unwrap();
+    let revision = read["header"]["revision"].as_str().unwrap();
+    assert_eq!(
+        machine.etcdctl(&format!("compact {revision}")).unwrap(),
+        format!("compacted revision {revision}\n")
+    );
+    assert_refused(machine.etcdctl(&format!("compaction {revision}")), "has been compacted");
+    assert!(machine.etcdctl("defrag").unwrap().starts_with("Finished defragmenting"));
+
+    if test_support::require_programs(&["curl"]) {
+        let raise = r#"{"action": "ACTIVATE", "alarm": "CORRUPT", "memberID": "1"}"#;
+        machine.shell(&format!("curl -sf --unix-socket data/etcd/etcd.sock http://localhost/v3/maintenance/alarm -d '{raise}'")).unwrap();
+        for command in ["alarm list", "alarm disarm"] {
+            assert_eq!(machine.etcdctl(command).unwrap(), "memberID:1 alarm:CORRUPT \n");
+        }
+        assert_eq!(machine.etcdctl("alarm list").unwrap(), "");
+    }
+}
+
+#[tokio::test]
+async fn encryption_enable_and_rotate_erase_earlier_versions_from_the_files() {
+    let Some(mut machine) = Machine::new().await else { return };
+    machine.start("").await;
+    let count = |text: &str| {
+        machine.shell(&format!("cat data/store/*.log | grep -acF '{text}' || [ $? = 1 ]")).unwrap()
+    };
+    let stored = STANDARD.encode("correct-horse-battery");
+    for name in ["kept", "deleted"] {
+        machine
+            .kubectl(&format!("create secret generic {name} --from-literal=password=correct-horse-battery"))
+            .unwrap();
+    }
+    machine.kubectl("delete secret deleted").unwrap();
+    assert_ne!(count(&stored), "0\n");
+    machine.cluster("encryption enable").unwrap();
+    assert_eq!(count(&stored), "0\n");
+
+    let value = machine.etcdctl("get /registry/core/secrets/default/kept --print-value-only").unwrap();
+    let old_key = value.split_inclusive(':').take(5).collect::<String>();
+    assert_ne!(count(&old_key), "0\n", "{old_key}");
+    machine.cluster("encryption rotate").unwrap();
+    assert_eq!(count(&old_key), "0\n");
+    assert!(machine.kubectl("get secret kept -o yaml").unwrap().contains(&stored));
+}
