@@ -1,5 +1,7 @@
 //! The Gateway API on an API server with the definitions that the proxy brings along, and with no more rights for it than `cluster` gives.
 
+mod tenants;
+
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -48,8 +50,13 @@ impl Running {
         rights::grant_ingress(&admin).await.unwrap();
         let groups = ["system:serviceaccounts", "system:serviceaccounts:kube-system"];
         let account = User::new(format!("system:serviceaccount:kube-system:{}", rights::INGRESS), groups);
-        let config =
-            Config { gateways: true, addresses: vec!["192.0.2.1".parse().unwrap()], ..Config::default() };
+        let config = Config {
+            gateways: true,
+            classless: true,
+            network_policies: true,
+            addresses: vec!["192.0.2.1".parse().unwrap()],
+            ..Config::default()
+        };
         let class = gateway_class("cluster", &config.controller);
         let (http, https) = (
             TcpListener::bind("127.0.0.1:0").await.unwrap(),

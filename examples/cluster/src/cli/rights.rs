@@ -113,7 +113,7 @@ pub async fn grant_ingress(admin: &Client) -> Result<(), Failure> {
     let rules = [
         rule(&FOLLOW, "", &["services", "secrets", "namespaces"]),
         rule(&FOLLOW, "discovery.k8s.io", &["endpointslices"]),
-        rule(&FOLLOW, ingresses, &["ingresses", "ingressclasses"]),
+        rule(&FOLLOW, ingresses, &["ingresses", "ingressclasses", "networkpolicies"]),
         rule(&["patch"], ingresses, &["ingresses/status"]),
         rule(&FOLLOW, gateways, &of_gateways),
         rule(&["patch"], gateways, &statuses),

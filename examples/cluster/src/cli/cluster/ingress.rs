@@ -126,6 +126,8 @@ fn config(flags: &Flags, fallback: Identity) -> Config {
         classless: true,
         gateways: true,
         announce: true,
+        network_policies: true,
+        cluster_networks: [flags.cluster_cidrs(), flags.service_cidrs()].concat(),
         gateway_endpoint: Some(flags.node_ip()).filter(is_endpoint),
         gateway_ports: Some(GATEWAY_PORTS),
         fallback: Some(fallback),
