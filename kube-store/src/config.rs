@@ -18,6 +18,8 @@ pub struct Config {
     /// Room beyond the quota, in bytes, for puts that overwrite a key and grow it by at most 1 KiB. With it a full store still takes
     /// heartbeats, and the updates with which a deletion may begin. Default 0, as in etcd.
     pub quota_reserve_bytes: u64,
+    /// Key prefixes below which any put may use the reserve, such as those that the store's clients need to run. Default none.
+    pub quota_reserve_prefixes: Vec<String>,
     /// How many bytes of keys and values a watcher takes from the shared history at once, and thus the most that it
     /// buffers for a slow reader. Default 1 MiB.
     pub watch_batch_bytes: usize,
@@ -58,6 +60,7 @@ impl Default for Config {
             max_txn_ops: 128,
             quota_bytes: 8 << 30,
             quota_reserve_bytes: 0,
+            quota_reserve_prefixes: Vec::new(),
             watch_batch_bytes: 1 << 20,
             progress_interval: Duration::from_secs(600),
             auto_compaction: AutoCompaction::Age(Duration::from_secs(300)),

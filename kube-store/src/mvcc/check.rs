@@ -43,21 +43,27 @@ impl State {
     pub(crate) fn check_space(&self, request: &TxnRequest, config: &Config) -> Result<(), Error> {
         let (growth, quota) = (growth(&request.success, &request.failure), config.quota_bytes);
         let excess = self.bytes.saturating_add(growth).saturating_sub(quota);
-        if growth > 0 && excess > 0 && (excess > config.quota_reserve_bytes || !self.only_overwrites(request))
+        if growth > 0
+            && excess > 0
+            && (excess > config.quota_reserve_bytes || !self.may_use_reserve(request, config))
         {
             return Err(Error::NoSpace { used: self.bytes, quota });
         }
         Ok(())
     }
 
-    /// Whether each put replaces a value with one that is little larger.
-    fn only_overwrites(&self, request: &TxnRequest) -> bool {
+    /// Whether each put is below a reserved prefix, or replaces a value with one that is little larger.
+    fn may_use_reserve(&self, request: &TxnRequest, config: &Config) -> bool {
+        let is_reserved = |key: &Bytes| {
+            config.quota_reserve_prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
+        };
         request.success.iter().chain(&request.failure).all(|op| match op {
+            Op::Put(put) if is_reserved(&put.key) => true,
             Op::Put(put) => {
                 let current = self.at(&put.key, self.head()).filter(|version| version.is_live());
                 current.is_some_and(|old| growth_of(op) <= old.cost(&put.key) + SMALL_GROWTH as u64)
             }
-            Op::Txn(txn) => self.only_overwrites(txn),
+            Op::Txn(txn) => self.may_use_reserve(txn, config),
             Op::Range(_) | Op::Delete(_) => true,
         })
     }

@@ -175,12 +175,18 @@ async fn limits_hold() {
 }
 
 #[tokio::test]
-async fn quota_reserve_takes_only_overwrites_that_grow_little() {
-    let store = store(Config { quota_bytes: 10_700, quota_reserve_bytes: 15_000, ..Config::default() });
+async fn quota_reserve_takes_only_small_overwrites_and_reserved_prefixes() {
+    let store = store(Config {
+        quota_bytes: 10_700,
+        quota_reserve_bytes: 15_000,
+        quota_reserve_prefixes: vec!["system/".into()],
+        ..Config::default()
+    });
     store.put("large", vec![0; 10_000]).await.unwrap();
     store.put("lease", "1").await.unwrap();
     for (key, bytes, fits) in [
         ("new", 1, false),
+        ("system/new", 2000, true),
         ("lease", 2000, false),
         ("lease", 500, true),
         ("large", 10_100, true),

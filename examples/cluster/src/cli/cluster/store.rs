@@ -49,6 +49,7 @@ pub(super) async fn open(
         pack: true,
         quota_bytes: flags.options.quota_bytes(),
         quota_reserve_bytes: quota::RESERVE_BYTES,
+        quota_reserve_prefixes: quota::RESERVE_PREFIXES.map(String::from).into(),
         ..Config::default()
     };
     let (store, detail): (Arc<dyn Backend>, String) = match &flags.store {

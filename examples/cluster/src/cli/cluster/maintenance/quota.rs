@@ -14,6 +14,17 @@ use crate::cli::etcdctl::number;
 
 pub(in crate::cli::cluster) const DEFAULT_BYTES: u64 = 8 << 30;
 pub(in crate::cli::cluster) const RESERVE_BYTES: u64 = 64 << 20;
+/// What the control plane creates in order to run: a controller's service account at its first request, mirror pods, and leases.
+/// Keys have this API server's layout, or a stock one's after a takeover.
+pub(in crate::cli::cluster) const RESERVE_PREFIXES: [&str; 7] = [
+    "/registry/masterleases/",
+    "/registry/core/serviceaccounts/kube-system/",
+    "/registry/core/pods/kube-system/",
+    "/registry/coordination.k8s.io/leases/kube-system/",
+    "/registry/serviceaccounts/kube-system/",
+    "/registry/pods/kube-system/",
+    "/registry/leases/kube-system/",
+];
 /// The default objects alone take about a megabyte.
 const MIN_BYTES: u64 = 4 << 20;
 const PERIOD: Duration = Duration::from_secs(2);

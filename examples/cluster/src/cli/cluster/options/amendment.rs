@@ -38,7 +38,10 @@ pub(in crate::cli::cluster) fn amendments(flags: &Flags) -> Vec<Amendment> {
     let options = &flags.options;
     let mut api_server = flags.api_server_arguments(&Path::new(OWN).join("pki"));
     api_server.push("--wait-for-etcd".to_owned());
-    let mut etcd = vec![format!("--quota-reserve-bytes={}", quota::RESERVE_BYTES)];
+    let mut etcd = vec![
+        format!("--quota-reserve-bytes={}", quota::RESERVE_BYTES),
+        format!("--quota-reserve-prefixes={}", quota::RESERVE_PREFIXES.join(",")),
+    ];
     etcd.extend(options.store_quota.map(|bytes| format!("--quota-backend-bytes={bytes}")));
     vec![
         Amendment { role: "etcd", arguments: etcd, mounts: BTreeMap::new() },

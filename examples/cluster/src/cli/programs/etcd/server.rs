@@ -107,6 +107,7 @@ pub(crate) fn config(settings: &Settings) -> Result<Config, Failure> {
         max_txn_ops: settings.max_txn_ops,
         quota_bytes: settings.quota(),
         quota_reserve_bytes: settings.quota_reserve_bytes,
+        quota_reserve_prefixes: settings.quota_reserve_prefixes.clone(),
         auto_compaction: settings.auto_compaction()?,
         progress_interval: settings.watch_progress_notify_interval,
         lease_checkpoints: settings.lease_checkpoints.then_some(LEASE_CHECKPOINTS),

@@ -41,6 +41,7 @@ pub(crate) struct Settings {
     /// 0 for 2 GiB, negative for none.
     pub(crate) quota_backend_bytes: i64,
     pub(crate) quota_reserve_bytes: u64,
+    pub(crate) quota_reserve_prefixes: Vec<String>,
     pub(crate) auto_compaction_mode: CompactionMode,
     pub(crate) auto_compaction_retention: String,
     pub(crate) bcrypt_cost: u32,
@@ -89,6 +90,7 @@ impl Default for Settings {
             max_txn_ops: 128,
             quota_backend_bytes: 0,
             quota_reserve_bytes: 0,
+            quota_reserve_prefixes: Vec::new(),
             auto_compaction_mode: CompactionMode::Periodic,
             auto_compaction_retention: "0".into(),
             bcrypt_cost: 10,

@@ -1,4 +1,4 @@
-//! All flags: etcd's of 3.4 to 3.6, and two of ours.
+//! All flags: etcd's of 3.4 to 3.6, and three of ours.
 //!
 //! A flag sets something; or it means nothing here, and a note says why if it is given; or taking it would mislead, and it is
 //! refused. What comes twice in etcd, for clients and for other members, is one row.
@@ -266,6 +266,12 @@ const FLAGS: &[Flag] = &[
         Kind::Number,
         "Room beyond the quota for overwrites that grow little; with it a NOSPACE alarm blocks no writes [0].",
         set!(quota_reserve_bytes = number),
+    ),
+    sets(
+        "quota-reserve-prefixes",
+        Kind::Text,
+        "Key prefixes below which any put may use that reserve.",
+        set!(quota_reserve_prefixes = words),
     ),
     sets(
         "auto-compaction-mode",

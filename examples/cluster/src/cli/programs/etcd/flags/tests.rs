@@ -71,6 +71,7 @@ const SET: &[(&str, &str, Change)] = &[
     ("auto-compaction-retention", "5m", |s| s.auto_compaction_retention = "5m".into()),
     ("quota-backend-bytes", "100", |s| s.quota_backend_bytes = 100),
     ("quota-reserve-bytes", "50", |s| s.quota_reserve_bytes = 50),
+    ("quota-reserve-prefixes", "/a/", |s| s.quota_reserve_prefixes = vec!["/a/".into()]),
     ("max-request-bytes", "10", |s| s.max_request_bytes = 10),
     ("max-txn-ops", "5", |s| s.max_txn_ops = 5),
     ("engine", "memory", |s| s.engine = Engine::Memory),
