@@ -3,6 +3,7 @@
 //! The server in use is asked whether it is ready. Waiting for a request to fail would not do: a machine without power closes no
 //! connection, and a server without its store keeps its watches open.
 
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -42,8 +43,8 @@ pub(super) struct Servers {
     ca_pem: Arc<str>,
     /// The latest recovery seen. Every connection requires its name.
     epoch: Arc<Mutex<Option<Epoch>>>,
-    /// The server that was last reported for being from before that.
-    fenced: Arc<Mutex<Option<Uri>>>,
+    /// The servers that have been logged as being from before that.
+    fenced: Arc<Mutex<HashSet<Uri>>>,
 }
 
 /// The client, with its connection, that has found a server ready.
@@ -95,6 +96,7 @@ impl Servers {
         let used = self.used.lock().0.clone();
         let mut others: Vec<Uri> = others.iter().filter_map(|url| url.parse().ok()).collect();
         others.push(self.first.cluster_url.clone());
+        self.fenced.lock().retain(|url| *url == used || others.contains(url));
         others.retain(|url| *url != used);
         if self.if_ready(used.clone()).await.is_some() {
             // After an outage TCP may take minutes to deliver what watches have missed.
@@ -142,9 +144,10 @@ impl Servers {
             OptionFuture::from((!self.ca_pem.is_empty()).then(|| fence::offered(&address, &self.ca_pem)));
         let Some(Ok(mut offered)) = handshake.await else { return self.epoch() };
         let (offered, seen) = (offered.pop(), self.epoch());
-        if offered < seen && self.fenced.lock().replace(url.clone()).as_ref() != Some(url) {
+        if offered < seen && self.fenced.lock().insert(url.clone()) {
             tracing::warn!(
-                "the API server at {url} is from before the cluster's last recovery or restore, and is not used"
+                "the API server at {url} is from before the cluster's last recovery or restore, and is not used; if \
+                 that recovery was a mistake, stop this node and delete `recovery` from its joined.json"
             );
         }
         offered.max(seen)
