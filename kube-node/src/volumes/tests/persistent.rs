@@ -217,3 +217,13 @@ async fn a_claim_that_no_container_uses_is_not_set_up() {
     unused.spec.as_mut().unwrap().containers[0].volume_mounts = None;
     assert!(mount(&node.volumes(Vec::new()), &unused).await.unwrap().volumes.is_empty());
 }
+
+#[tokio::test]
+async fn an_empty_dir_is_removed_while_a_driver_is_missing() {
+    let node = Node::new();
+    node.csi_claim("one", "v1");
+    let both = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "one"}}, {"name": "tmp", "emptyDir": {}}]);
+    let mounted = mount(&node.volumes(vec![node.driver()]), &pod("a", both)).await.unwrap();
+    node.volumes(Vec::new()).unmount("uid-a").await.unwrap_err();
+    assert!(!mounted.volumes["tmp"].path.exists() && mounted.volumes["data"].path.exists());
+}

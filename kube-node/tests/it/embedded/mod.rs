@@ -8,6 +8,7 @@ mod confinement;
 mod container;
 mod cri;
 mod devices;
+mod disk;
 mod dual_stack;
 mod exec;
 mod isolation;

@@ -266,3 +266,16 @@ async fn a_layer_on_another_one_is_another_layer() {
     assert_eq!(ids.len(), 2);
     assert_eq!(fs::read_dir(store.layers_dir()).unwrap().count(), 4);
 }
+
+#[tokio::test]
+async fn the_index_forgets_imported_files_that_are_gone() {
+    let data = tempfile::tempdir().unwrap();
+    let store = ImageStore::open(data.path()).await.unwrap();
+    for name in ["one", "two"] {
+        let layout = data.path().join(name);
+        write_layout(&layout, "v1", &layer(name, "1"));
+        store.import(&layout).await.unwrap();
+        fs::remove_dir_all(layout).unwrap();
+    }
+    assert_eq!(store.shared.index.lock().sources.len(), 1);
+}
