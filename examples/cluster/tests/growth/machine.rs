@@ -1,0 +1,89 @@
+//! A simulated node whose kubelet writes real files.
+
+use std::{os::unix::net::UnixListener, path::Path, sync::Arc, time::Duration};
+
+use kube_cluster::{Node, TestCluster};
+use kube_node::{
+    Config, Files,
+    runtime::fake::FakeRuntime,
+    seam::{ContainerFilter, Runtime, SandboxFilter},
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::{MINUTE, workload};
+
+pub(crate) struct Machine {
+    number: u8,
+    dir: tempfile::TempDir,
+    runtime: FakeRuntime,
+    kubelet: CancellationToken,
+    /// A kubelet that finds this socket taken serves no plugins. Scanning for them every 10 s would take most of the test's time.
+    _device_plugins: UnixListener,
+}
+
+impl Machine {
+    pub(crate) async fn boot(cluster: &TestCluster, number: u8) -> Self {
+        let runtime = FakeRuntime::new(cluster.clock(), vec!["100.64.0.0/16".parse().unwrap()]);
+        workload::script(&runtime);
+        let dir = tempfile::tempdir().unwrap();
+        let sockets = dir.path().join("kubelet/device-plugins");
+        std::fs::create_dir_all(&sockets).unwrap();
+        let _device_plugins = UnixListener::bind(sockets.join("kubelet.sock")).unwrap();
+        let mut machine = Self { number, dir, runtime, kubelet: CancellationToken::new(), _device_plugins };
+        machine.start_kubelet(cluster).await;
+        machine
+    }
+
+    /// Stops the kubelet and all containers. Files and dead containers stay, as after a power cut.
+    pub(crate) async fn power_cycle(&mut self, cluster: &TestCluster, downtime: Duration) {
+        self.kubelet.cancel();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        for sandbox in self.runtime.sandboxes(&SandboxFilter::default()).await.unwrap() {
+            self.runtime.stop_sandbox(&sandbox.id).await.unwrap();
+        }
+        tokio::time::sleep(downtime).await;
+        self.start_kubelet(cluster).await;
+    }
+
+    /// Stands in for image garbage collection, which would depend on how full the real disk is.
+    pub(crate) async fn remove_image(&self, image: &str) {
+        self.runtime.images().remove(image).await.unwrap();
+    }
+
+    pub(crate) fn files(&self) -> usize {
+        count_entries(self.dir.path())
+    }
+
+    /// The number of containers and sandboxes.
+    pub(crate) async fn containers(&self) -> usize {
+        self.runtime.containers(&ContainerFilter::default()).await.unwrap().len()
+            + self.runtime.sandboxes(&SandboxFilter::default()).await.unwrap().len()
+    }
+
+    async fn start_kubelet(&mut self, cluster: &TestCluster) {
+        let node = Node::simulated(format!("node-{}", self.number), Arc::new(self.runtime.clone()));
+        self.kubelet = cluster.add_node(node.configure(|config| self.configure(config))).await.unwrap();
+    }
+
+    fn configure(&self, config: &mut Config) {
+        let path = |name| self.dir.path().join(name);
+        (config.files, config.root_dir, config.log_dir) = (Files::Write, path("kubelet"), path("pods"));
+        config.container_log_links = Some(path("containers"));
+        config.node_ips = vec![[198, 18, 0, self.number].into()];
+        config.image_gc_high_percent = 100;
+        (config.lease_renew, config.lease_duration, config.status_report) =
+            (10 * MINUTE, 25 * MINUTE, 60 * MINUTE);
+        let period = 10 * MINUTE;
+        (config.status_check, config.relist, config.file_check) = (period, period, period);
+        (config.container_log_check, config.image_gc_check) = (period, period);
+    }
+}
+
+fn count_entries(dir: &Path) -> usize {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let below = |entry: std::fs::DirEntry| match entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+        true => count_entries(&entry.path()),
+        false => 0,
+    };
+    entries.map(|entry| 1 + below(entry)).sum()
+}

@@ -1,0 +1,100 @@
+//! What runs in the cluster. Names and images are new in every cycle, so that a table keyed by them would grow.
+
+use std::time::Duration;
+
+use k8s_openapi::api::{
+    apps::v1::Deployment,
+    batch::v1::{CronJob, Job},
+    core::v1::{Namespace, Pod},
+};
+use kube::{Api, api::DeleteParams};
+use kube_cluster::{TestCluster, testing::Script};
+use kube_node::runtime::fake::FakeRuntime;
+
+use crate::MINUTE;
+
+/// Short enough for `CrashLoopBackOff` never to reset.
+const CRASHES_AFTER: Duration = Duration::from_secs(9 * 60);
+
+/// The API server caches the last 512 pods that got a token. That would take days to fill, and hide real growth meanwhile.
+const NO_TOKEN: &str = "automountServiceAccountToken: false";
+
+pub(crate) fn script(runtime: &FakeRuntime) {
+    for (image, run_for, exit_code) in
+        [("crash", CRASHES_AFTER, 1), ("succeed", MINUTE, 0), ("fail", MINUTE, 1)]
+    {
+        let logs = vec!["output".to_owned()];
+        runtime.script(image, Script { run_for: Some(run_for), exit_code, logs, ..Script::default() });
+    }
+}
+
+/// Starts a crash loop on each node, and two CronJobs.
+pub(crate) async fn install(cluster: &TestCluster) {
+    let crash_loop = format!(
+        "{{apiVersion: apps/v1, kind: DaemonSet, metadata: {{name: crash}}, spec: {{selector: {{matchLabels: {{app: crash}}}},
+          template: {{metadata: {{labels: {{app: crash}}}}, spec: {{{NO_TOKEN}, containers: [{{name: c, image: crash}}]}}}}}}}}"
+    );
+    cluster.apply(&crash_loop).await.unwrap();
+    for (image, schedule) in [("succeed", "10 */2 * * *"), ("fail", "20 */2 * * *")] {
+        let cron_job = format!(
+            "{{apiVersion: batch/v1, kind: CronJob, metadata: {{name: {image}}}, spec: {{schedule: '{schedule}',
+              successfulJobsHistoryLimit: 1, failedJobsHistoryLimit: 1, jobTemplate: {{spec: {{
+              backoffLimit: 1, template: {{spec: {{{NO_TOKEN}, restartPolicy: Never, containers: [{{name: c, image: {image}}}]}}}}}}}}}}}}"
+        );
+        cluster.apply(&cron_job).await.unwrap();
+    }
+}
+
+pub(crate) fn image(version: u32) -> String {
+    format!("web:{version}")
+}
+
+pub(crate) async fn roll_out(cluster: &TestCluster, version: u32) {
+    cluster.apply(&application("default", version)).await.unwrap();
+    cluster.wait_ready::<Deployment>("web").await.unwrap();
+}
+
+pub(crate) async fn create_and_delete_namespace(cluster: &TestCluster, version: u32) {
+    let name = format!("preview-{version}");
+    let objects = format!(
+        "{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}}}}}\n---\n{}\n---
+{{apiVersion: batch/v1, kind: Job, metadata: {{name: migrate, namespace: {name}}},
+  spec: {{template: {{spec: {{{NO_TOKEN}, restartPolicy: Never, containers: [{{name: c, image: succeed}}]}}}}}}}}",
+        application(&name, version)
+    );
+    cluster.apply(&objects).await.unwrap();
+    cluster.wait_ready::<Deployment>(&format!("{name}/web")).await.unwrap();
+    cluster.wait_ready::<Job>(&format!("{name}/migrate")).await.unwrap();
+    Api::<Namespace>::all(cluster.admin()).delete(&name, &DeleteParams::default()).await.unwrap();
+    cluster.wait_deleted::<Namespace>(&name).await.unwrap();
+}
+
+/// Fails unless the crash loops and CronJobs have kept running: an idle cluster would not grow either.
+pub(crate) async fn assert_active(cluster: &TestCluster, elapsed: Duration) {
+    let pods = Api::<Pod>::default_namespaced(cluster.admin()).list(&Default::default()).await.unwrap();
+    let statuses = pods.into_iter().filter_map(|pod| pod.status?.container_statuses).flatten();
+    let restarts = statuses.map(|status| status.restart_count).max().unwrap();
+    assert!(2 * CRASHES_AFTER * restarts.unsigned_abs() > elapsed, "only {restarts} restarts");
+    let last = cluster.get::<CronJob>("succeed").await.unwrap().status.unwrap().last_successful_time.unwrap();
+    assert!(
+        cluster.clock().now().duration_since(last.0).as_mins() <= 120,
+        "the last Job succeeded at {}",
+        last.0
+    );
+}
+
+/// A Deployment with probes and volumes, its ConfigMap and its Service.
+fn application(namespace: &str, version: u32) -> String {
+    let (metadata, image) = (format!("metadata: {{name: web, namespace: {namespace}}}"), image(version));
+    format!(
+        "{{apiVersion: v1, kind: ConfigMap, {metadata}, data: {{version: '{version}'}}}}
+---
+{{apiVersion: v1, kind: Service, {metadata}, spec: {{selector: {{app: web}}, ports: [{{port: 80}}]}}}}
+---
+{{apiVersion: apps/v1, kind: Deployment, {metadata}, spec: {{replicas: 2, revisionHistoryLimit: 2, selector: {{matchLabels: {{app: web}}}},
+  template: {{metadata: {{labels: {{app: web}}}}, spec: {{
+    {NO_TOKEN}, volumes: [{{name: config, configMap: {{name: web}}}}, {{name: scratch, emptyDir: {{}}}}],
+    containers: [{{name: c, image: '{image}', livenessProbe: {{httpGet: {{port: 80}}, periodSeconds: 600}},
+      volumeMounts: [{{name: config, mountPath: /config}}, {{name: scratch, mountPath: /tmp}}]}}]}}}}}}}}"
+    )
+}
