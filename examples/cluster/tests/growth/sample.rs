@@ -1,4 +1,4 @@
-//! What is measured, and what counts as growth.
+//! Measurements of the cluster, and their comparison.
 
 use std::alloc::System;
 

@@ -1,4 +1,4 @@
-//! What runs in the cluster. Names and images are new in every cycle, so that a table keyed by them would grow.
+//! The workloads. Names and images are new in every cycle, so that a table keyed by them would grow.
 
 use std::time::Duration;
 
