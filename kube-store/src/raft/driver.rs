@@ -181,7 +181,7 @@ impl Task {
                     }
                     Input::Removed(peer) => {
                         core.report_removal(peer);
-                        if let Some(command) = peer.and_then(|peer| expulsion(core, peer)) {
+                        if let Some(command) = peer.and_then(|peer| remove_forced_peer(core, peer)) {
                             core.propose(calls.next, &command, state, now);
                             core.cancel(calls.next);
                         }
@@ -289,9 +289,9 @@ impl Task {
     }
 }
 
-/// What a leader proposes against a member that takes it for removed. If the report is true, the proposal never commits; if it
+/// The proposal to remove a peer that reports this leader as removed. If the report is true, the proposal never commits; if it
 /// commits, that member has left the group, and must not be believed when the leader is away.
-fn expulsion(core: &Core, peer: u64) -> Option<Command> {
+fn remove_forced_peer(core: &Core, peer: u64) -> Option<Command> {
     (core.is_leader() && core.members().all.contains_key(&peer)).then(|| {
         tracing::error!(
             member = %format_args!("{peer:x}"),

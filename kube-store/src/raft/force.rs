@@ -12,7 +12,7 @@ use crate::{Error, Result};
 ///
 /// Use it only when a quorum is lost for good: writes that never reached this member are lost. Unlike etcd, it keeps log entries
 /// that it does not know to be committed, since the lost leader may have acknowledged them. The cluster ID stays, so that a
-/// former member that returns is told of its removal, and stops. Former members that have a quorum among themselves go on instead,
+/// former member that returns is told of its removal, and stops. Former members that already have a quorum among themselves go on instead,
 /// as a separate cluster.
 ///
 /// # Errors

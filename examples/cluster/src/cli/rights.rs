@@ -238,8 +238,8 @@ fn all<K: Resource<DynamicType = ()>>(client: &Client) -> Api<DynamicObject> {
     Api::all_with(client.clone(), &ApiResource::erase::<K>(&()))
 }
 
-/// Writes an RBAC object unless it already grants all of this. Further rules and subjects stay, as in upstream's default roles: they
-/// may be those of a newer release on another machine.
+/// Writes an RBAC object unless it already grants all of this. Further rules alone are no reason to write: they may be those of a
+/// newer release on another machine.
 async fn put(api: &Api<DynamicObject>, name: &str, object: Value) -> Result<(), Failure> {
     match api.get_opt(name).await? {
         None => _ = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?,

@@ -33,7 +33,7 @@ impl LogEngine {
 
     /// Goes on in a new file, and marks all before it to be emptied.
     fn begin_shrinking(&mut self) -> io::Result<()> {
-        // The prepared segment may be a reused file. Whether or not it was made, the new one takes its name.
+        // Discard the preallocated segment, which may be a recycled file. The new one replaces it.
         drop(self.preparing.take().map(Preparing::finish));
         self.shrinking = Some(self.current);
         self.roll(0).inspect_err(|_| self.shrinking = None)

@@ -26,7 +26,7 @@ impl Turns {
             .when(Compare::key(KEY, CompareTarget::Version(self.taken), CompareOp::Equal))
             .or_else(RangeRequest::key(KEY));
         let response = match store.txn(turn).await {
-            // A full store refuses the turn, and needs the compaction most.
+            // A full store rejects the write to the compaction key, and needs the compaction most.
             Err(Error::NoSpace { .. }) => {
                 let before = std::mem::replace(&mut self.revision, store.head().await?);
                 return compact(store, before).await;

@@ -7,11 +7,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv4Subnets, Ipv6Subnets};
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Client;
+use kube::api::{Patch, PatchParams};
 use kube_ctrl::certificates::ServingApprover;
 use kube_ctrl::runner::Informers;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use super::built_in::BuiltIn;
 use super::{Flags, objects};
@@ -30,18 +31,31 @@ pub(super) async fn publish(flags: &Flags, built_in: &mut BuiltIn<'_>) {
     built_in.keep("the API server's reserved names", move |admin| write(admin, names.clone())).await;
 }
 
+/// Writes this machine's key, and removes those of machines whose Nodes are gone.
 async fn write(admin: Client, names: String) -> Result<(), Failure> {
-    let (maps, node) = (objects::namespaced::<ConfigMap>(&admin, "kube-system"), machine::host_name());
-    if maps.get_opt(CONFIG_MAP).await?.is_some_and(|stored| stored.data["data"][&node] == names) {
+    let (maps, own) = (objects::namespaced::<ConfigMap>(&admin, "kube-system"), machine::host_name());
+    let stored = maps.get_opt(CONFIG_MAP).await?.map(|map| map.data["data"].clone()).unwrap_or_default();
+    let mut changes = Map::from_iter((stored[&own] != names).then(|| (own.clone(), names.into())));
+    for node in stored.as_object().into_iter().flat_map(Map::keys).filter(|node| **node != own) {
+        if objects::all::<Node>(&admin).get_metadata_opt(node).await?.is_none() {
+            changes.insert(node.clone(), Value::Null);
+        }
+    }
+    if changes.is_empty() {
         return Ok(());
     }
-    objects::put(&maps, json!({"metadata": {"name": CONFIG_MAP}, "data": {node: names}})).await
+    let object = json!({"metadata": {"name": CONFIG_MAP}, "data": changes});
+    match stored.is_null() {
+        true => objects::put(&maps, object).await,
+        false => {
+            Ok(maps.patch(CONFIG_MAP, &PatchParams::default(), &Patch::Merge(object)).await.map(drop)?)
+        }
+    }
 }
 
 fn reserved(flags: &Flags) -> Vec<String> {
     let (names, ips) = flags.maintenance.sans();
-    let ips =
-        ips.into_iter().chain(flags.features.virtual_ip).chain(flags.advertise_address).map(IpNet::from);
+    let ips = ips.into_iter().chain(flags.features.virtual_ip).map(IpNet::from);
     let balancers: Vec<IpNet> = match flags.features.load_balancer_range {
         Some((IpAddr::V4(first), IpAddr::V4(last))) => {
             Ipv4Subnets::new(first, last, 0).map(IpNet::V4).collect()

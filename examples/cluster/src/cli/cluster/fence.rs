@@ -44,13 +44,13 @@ impl Epoch {
 }
 
 /// The epochs of this machine's cluster, the oldest first.
-pub(super) fn stored(dir: &Path) -> Result<Vec<Epoch>, Failure> {
+pub(super) fn read_epochs(dir: &Path) -> Result<Vec<Epoch>, Failure> {
     Ok(record::read(&dir.join(FILE))?.unwrap_or_default())
 }
 
 /// Adds epochs to those of the data directory. They are in the certificate from the next start on.
-pub(super) fn store(dir: &Path, further: Vec<Epoch>) -> Result<(), Failure> {
-    let mut all = [stored(dir)?, further].concat();
+pub(super) fn add_epochs(dir: &Path, further: Vec<Epoch>) -> Result<(), Failure> {
+    let mut all = [read_epochs(dir)?, further].concat();
     all.sort_unstable();
     all.dedup();
     all.drain(..all.len().saturating_sub(MAX_EPOCHS));
@@ -59,9 +59,9 @@ pub(super) fn store(dir: &Path, further: Vec<Epoch>) -> Result<(), Failure> {
 
 /// Starts an epoch after those that are stored, even if the clock is behind.
 pub(super) fn advance(dir: &Path, now: Timestamp) -> Result<Epoch, Failure> {
-    let next = stored(dir)?.last().map_or(0, |last| last.0.saturating_add(1));
+    let next = read_epochs(dir)?.last().map_or(0, |last| last.0.saturating_add(1));
     let epoch = Epoch(now.as_second().max(next));
-    store(dir, vec![epoch]).map(|()| epoch)
+    add_epochs(dir, vec![epoch]).map(|()| epoch)
 }
 
 /// Adds an epoch to the API server's certificate, whose other names only the flags of a start know. A certificate that the cluster
@@ -74,7 +74,7 @@ pub(super) fn reissue(dir: &Path, epoch: Epoch) -> Result<(), Failure> {
 }
 
 /// The latest epoch in this machine's API server certificate.
-pub(super) fn certified(dir: &Path) -> Option<Epoch> {
+pub(super) fn epoch_in_certificate(dir: &Path) -> Option<Epoch> {
     own_names(dir).epochs().pop()
 }
 
@@ -82,7 +82,7 @@ pub(super) fn certified(dir: &Path) -> Option<Epoch> {
 ///
 /// # Errors
 /// If nothing there completes a handshake as an API server of this CA.
-pub(super) async fn offered(address: &str, ca_pem: &str) -> Result<Vec<Epoch>, Failure> {
+pub(super) async fn fetch_epochs(address: &str, ca_pem: &str) -> Result<Vec<Epoch>, Failure> {
     let connector = TlsConnector::from(Arc::new(etcd_member::client_tls(None, ca_pem)?));
     let name = ServerName::try_from(API_SERVER_NAME)?;
     let handshake = async { connector.connect(name, TcpStream::connect(address).await?).await };
@@ -138,13 +138,13 @@ mod tests {
             .unwrap()
             .server("apiserver", "kube-apiserver", &["api.test"], &[ip])
             .unwrap();
-        assert_eq!(certified(dir), None);
+        assert_eq!(epoch_in_certificate(dir), None);
         let first = advance(dir, now).unwrap();
         let second = advance(dir, Timestamp::UNIX_EPOCH).unwrap();
         assert!(second > first, "also with a clock that is behind");
         reissue(dir, second).unwrap();
         let names = own_names(dir);
-        assert_eq!((certified(dir), names.ips), (Some(second), vec![ip]));
+        assert_eq!((epoch_in_certificate(dir), names.ips), (Some(second), vec![ip]));
         assert!(names.dns.contains(&"api.test".to_owned()));
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> 
     ]
     .concat();
     let (mut more_names, more_ips) = flags.maintenance.sans();
-    let epochs = Vec::from_iter(fence::stored(&flags.data_dir)?.into_iter().map(Epoch::server_name));
+    let epochs = Vec::from_iter(fence::read_epochs(&flags.data_dir)?.into_iter().map(Epoch::server_name));
     more_names.extend(epochs.iter().map(String::as_str));
     Ok(pki.server(
         "apiserver",
@@ -125,7 +125,7 @@ pub(super) fn write_admin(flags: &Flags, pki: &Pki) -> Result<(), Failure> {
 
 /// Makes the administrator's kubeconfig refuse API servers from before the last recovery.
 fn require_epoch(flags: &Flags, pki: &Pki) -> Result<(), Failure> {
-    let name = fence::certified(&flags.data_dir).map(Epoch::server_name);
+    let name = fence::epoch_in_certificate(&flags.data_dir).map(Epoch::server_name);
     kubeconfig::change_server_name(&flags.kubeconfig(), pki.ca_pem(), |current| match current {
         Some(users_own) if Epoch::parse(users_own).is_none() => Some(users_own.to_owned()),
         _ => name.clone(),

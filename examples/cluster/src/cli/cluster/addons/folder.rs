@@ -44,8 +44,10 @@ fn add(dir: &Path, prefix: &str, files: &mut Files) -> io::Result<()> {
             continue;
         } else if path.is_dir() && prefix.matches('/').count() < DEEPEST {
             add(&path, &format!("{prefix}{name}/"), files)?;
-        } else if is_manifest || (path.is_symlink() && !path.exists()) {
-            // A dangling link is an error, since it may be to a directory of manifests.
+        } else if path.is_symlink() && !path.exists() {
+            // A dangling link may be to a directory of manifests. As a file that cannot be read, it stops the pruning.
+            files.insert(format!("{prefix}{name}"), (0, SystemTime::UNIX_EPOCH));
+        } else if is_manifest {
             let metadata =
                 fs::metadata(&path).map_err(|error| io::Error::other(format!("{prefix}{name}: {error}")))?;
             files.insert(format!("{prefix}{name}"), (metadata.len(), metadata.modified()?));
@@ -101,6 +103,9 @@ mod tests {
             ["a.yaml", "more/b.JSON"]
         );
         std::os::unix::fs::symlink("unmounted", dir.path().join("linked")).unwrap();
-        assert!(list(dir.path()).is_err());
+        assert!(
+            list(dir.path()).unwrap().files.contains_key("linked")
+                && objects(&dir.path().join("linked")).is_err()
+        );
     }
 }

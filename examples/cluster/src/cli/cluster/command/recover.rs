@@ -29,11 +29,10 @@ pub(super) struct RecoverCommand {
 impl RecoverCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (dir, flags, terminal) = (&self.of.data_dir, self.of.flags()?, Progress::new());
-        let mut seat = self.survivor().await?;
+        let seat = self.check_quorum_lost().await?;
         let stopped = StateDir::open(dir).ok();
-        let removed = with_etcd_stopped(&flags, stopped.is_some(), force_alone(&flags)).await?;
-        seat.sponsor = None;
-        seat.write(dir)?;
+        let removed =
+            with_etcd_stopped(&flags, stopped.is_some(), force_and_fence(&flags, seat.clone())).await?;
         let names: Vec<String> = removed.into_iter().map(|member| member.name).collect();
         terminal.say(&format!("{} is now the only etcd member; removed: {}", seat.node, names.join(" ")));
         terminal.say("hand out admin.kubeconfig again: earlier copies would also trust the removed machines");
@@ -49,8 +48,8 @@ impl RecoverCommand {
         Ok(())
     }
 
-    /// This machine's seat, if no quorum is left.
-    async fn survivor(&self) -> Result<Seat, Failure> {
+    /// Returns this member's record, or refuses if the others may have a quorum.
+    async fn check_quorum_lost(&self) -> Result<Seat, Failure> {
         let dir = &self.of.data_dir;
         State::read(dir)?;
         let seat = Seat::read(dir)?.filter(|seat| seat.votes && store::exists(dir));
@@ -86,13 +85,17 @@ async fn with_etcd_stopped<T>(
 }
 
 /// Removes the other members, which it returns, and fences them off.
-async fn force_alone(flags: &Flags) -> Result<Vec<MemberInfo>, Failure> {
+async fn force_and_fence(flags: &Flags, mut seat: Seat) -> Result<Vec<MemberInfo>, Failure> {
     let dir = &flags.data_dir;
     drop(patiently(|| store::open(dir)).await?);
     let (_, file) = backups::take(dir, &MaintenanceFlags::stored(dir)?, Reason::Recovery, None).await?;
     Progress::new().say(&format!("{} is written and verified", file.display()));
     let removed = force_new_cluster(&mut store::open(dir).await?)?;
-    fence::reissue(dir, fence::advance(dir, Timestamp::now())?)?;
+    // No await until these are written, so that Ctrl-C cannot come between. The next start does the rest.
+    let epoch = fence::advance(dir, Timestamp::now())?;
+    seat.sponsor = None;
+    seat.write(dir)?;
+    fence::reissue(dir, epoch)?;
     until_epoch_is_served(dir, flags.secure_port).await?;
     identities::renew_kubeconfigs(flags)?;
     Ok(removed)
@@ -105,8 +108,8 @@ async fn until_epoch_is_served(dir: &Path, port: u16) -> Result<(), Failure> {
         std::fs::read_to_string(dir.join("pki/ca.crt"))?,
     );
     patiently(|| async {
-        match fence::offered(&address, &ca).await {
-            Ok(epochs) if epochs.last().copied() != fence::certified(dir) => {
+        match fence::fetch_epochs(&address, &ca).await {
+            Ok(epochs) if epochs.last().copied() != fence::epoch_in_certificate(dir) => {
                 Err("the API server does not reload its certificate".into())
             }
             _ => Ok(()),

@@ -81,7 +81,10 @@ impl RestoreCommand {
             terminal.say(&format!("what it replaces is in {}", kept.display()));
         }
         if has_addons {
-            terminal.say(&format!("the files of its addons are in {}", dir.join("addons").display()));
+            terminal.say(&format!(
+                "the files of its addons are in {}: copy them if the cluster has an --addons-dir",
+                dir.join("addons").display()
+            ));
         }
         terminal.say(&format!(
             "{what} is restored: start `cluster`, then `kubectl delete node` those that are gone"
@@ -89,7 +92,7 @@ impl RestoreCommand {
         Ok(())
     }
 
-    /// Records the ranges beside the staged store, which static pods could not ask; the flags of a cluster there.
+    /// Validates the CIDRs, writes `ranges.json` into the staging directory, and returns the flags of the restored cluster.
     async fn settle_ranges(
         &self,
         flags: &Flags,
@@ -128,7 +131,7 @@ async fn install(flags: &Flags, staged: Restore) -> Result<Option<PathBuf>, Fail
     // An etcd snapshot brings no PKI.
     let pki_in = if staged.manifest().is_some() { staged.dir() } else { dir };
     if pki_in.join("pki").exists() {
-        fence::store(pki_in, fence::stored(dir).unwrap_or_default())?;
+        fence::add_epochs(pki_in, fence::read_epochs(dir).unwrap_or_default())?;
         fence::advance(pki_in, Timestamp::now())?;
     }
     statics::retire(flags, &ROLES).await?;

@@ -11,7 +11,7 @@ mod published;
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -64,7 +64,8 @@ pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) {
         return;
     }
     let (pki, node) = (flags.data_dir.join("pki"), machine::host_name());
-    let own_store = (!matches!(flags.store, Store::Etcd(_))).then(|| flags.data_dir.clone());
+    let mut own_store = (!matches!(flags.store, Store::Etcd(_)))
+        .then(|| OwnStore { data_dir: flags.data_dir.clone(), erased_for: None });
     let source = Source::new(admin.clone(), "/api/v1/namespaces/kube-system/configmaps", seed_for(&node));
     let mut known =
         Known::<ConfigMap, _>::of(source.fields(format!("metadata.name={}", published::NAME)), Published::of);
@@ -72,7 +73,7 @@ pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) {
         let (mut is_settled, mut told) = (true, None);
         loop {
             let published = known.changed(Some(LOOK[usize::from(is_settled)])).await.values().next();
-            let result = follow(published, &pki, own_store.as_deref(), &node, &admin)
+            let result = follow(published, &pki, own_store.as_mut(), &node, &admin)
                 .await
                 .map_err(|error| reach::explained(&*error));
             is_settled = result == Ok(true);
@@ -84,11 +85,18 @@ pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) {
     });
 }
 
-/// One step; whether nothing is left to do. `own_store` is the data directory, unless the store is an external etcd.
+/// The store of this machine, unlike an external etcd.
+struct OwnStore {
+    data_dir: PathBuf,
+    /// The keyring generation for which its history was erased, so that a refused confirmation does not repeat that.
+    erased_for: Option<u64>,
+}
+
+/// One step; whether nothing is left to do.
 async fn follow(
     published: Option<&Published>,
     pki: &Path,
-    own_store: Option<&Path>,
+    own_store: Option<&mut OwnStore>,
     node: &str,
     admin: &Client,
 ) -> Result<bool, Failure> {
@@ -107,8 +115,12 @@ async fn follow(
     let metrics = admin.request_text(http::Request::get("/metrics").body(Vec::new())?).await?;
     let is_loaded = metrics.contains(&own.digest());
     if is_loaded {
-        if let Some(dir) = own_store.filter(|_| own.is_rewritten && own.active.is_some()) {
-            store::erase_history(dir).await?;
+        let is_due = |store: &&mut OwnStore| {
+            own.is_rewritten && own.active.is_some() && store.erased_for != Some(own.generation)
+        };
+        if let Some(store) = own_store.filter(is_due) {
+            store::erase_history(&store.data_dir).await?;
+            store.erased_for = Some(own.generation);
         }
         Published::confirm(admin, node, own.generation).await?;
     }

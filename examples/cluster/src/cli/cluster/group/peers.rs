@@ -1,6 +1,6 @@
 //! Whether the other control plane nodes allow this one to go on without them. Pure.
 
-/// What another voting member answered.
+/// The state of another voting member, as seen from this machine.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::cli::cluster) enum PeerState {
     HasQuorum,

@@ -105,12 +105,12 @@ async fn with_control_plane(
         let newcomer = discover::newcomer(&joined.server, &joined.ca, token).await?;
         let (keys, seat) = Keys::download(&newcomer, key, &joined.node_name, &own).await?;
         let sponsor = seat.server(seat.sponsor.unwrap_or(seat.address));
-        let epochs = fence::offered(sponsor.trim_start_matches("https://"), &joined.ca).await;
+        let epochs = fence::fetch_epochs(sponsor.trim_start_matches("https://"), &joined.ca).await;
         let epochs = epochs.map_err(|error| format!("the API server at {sponsor}: {error}"))?;
         // Keys alone would look like a cluster of its own, and a seat without keys would make new ones.
         joined.write(dir)?;
         keys.write(dir)?;
-        fence::store(dir, epochs)?;
+        fence::add_epochs(dir, epochs)?;
         seat.write(dir)?;
     }
     let own = group::seated(own)?;

@@ -140,8 +140,9 @@ impl Servers {
     /// The epoch to require of a server: its own if that is newer than the one seen.
     async fn epoch_for(&self, url: &Uri) -> Option<Epoch> {
         let address = format!("{}:{}", url.host().unwrap_or_default(), url.port_u16().unwrap_or(443));
-        let handshake =
-            OptionFuture::from((!self.ca_pem.is_empty()).then(|| fence::offered(&address, &self.ca_pem)));
+        let handshake = OptionFuture::from(
+            (!self.ca_pem.is_empty()).then(|| fence::fetch_epochs(&address, &self.ca_pem)),
+        );
         let Some(Ok(mut offered)) = handshake.await else { return self.epoch() };
         let (offered, seen) = (offered.pop(), self.epoch());
         if offered < seen && self.fenced.lock().insert(url.clone()) {

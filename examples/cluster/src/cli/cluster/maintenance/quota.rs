@@ -14,7 +14,7 @@ use crate::cli::etcdctl::number;
 
 pub(in crate::cli::cluster) const DEFAULT_BYTES: u64 = 8 << 30;
 pub(in crate::cli::cluster) const RESERVE_BYTES: u64 = 64 << 20;
-/// What the control plane creates in order to run: a controller's service account at its first request, mirror pods, and leases.
+/// The objects that the control plane creates in order to run: a controller's service account at its first request, mirror pods, and leases.
 /// Keys have this API server's layout, or a stock one's after a takeover.
 pub(in crate::cli::cluster) const RESERVE_PREFIXES: [&str; 7] = [
     "/registry/masterleases/",
@@ -44,12 +44,12 @@ pub(in crate::cli::cluster) async fn run(dir: PathBuf) {
         // A store that does not answer is reported by those who need it.
         let Ok(status) = store::call(&dir, "maintenance/status", json!({})).await else { continue };
         let (used, quota) = (number(&status["dbSizeInUse"]), number(&status["dbSizeQuota"]));
-        let is_full = is_full(used, quota);
-        if let Err(error) = relieve(&dir, &status, &previous, is_full).await {
+        let is_near_quota = is_near_quota(used, quota);
+        if let Err(error) = compact_and_disarm(&dir, &status, &previous, is_near_quota).await {
             tracing::debug!(%error, "failed to free space in the store");
         }
-        full_for = if is_full { full_for.saturating_add(1) } else { 0 };
-        // Earlier it may only be history.
+        full_for = if is_near_quota { full_for.saturating_add(1) } else { 0 };
+        // Warn only after compaction has had time to free space.
         if full_for == 3 {
             tracing::warn!(
                 "the store uses {used} of its {quota} bytes, and refuses new objects when it is full: delete some, or raise --store-quota"
@@ -59,17 +59,22 @@ pub(in crate::cli::cluster) async fn run(dir: PathBuf) {
     }
 }
 
-fn is_full(used: u64, quota: u64) -> bool {
+fn is_near_quota(used: u64, quota: u64) -> bool {
     quota > 0 && used >= quota - RESERVE_BYTES.min(quota / 10)
 }
 
 /// Keeps one period of history, for watchers that lag a little.
-async fn relieve(dir: &Path, status: &Value, previous: &Value, is_full: bool) -> Result<(), Failure> {
+async fn compact_and_disarm(
+    dir: &Path,
+    status: &Value,
+    previous: &Value,
+    is_near_quota: bool,
+) -> Result<(), Failure> {
     let has_alarm = status["errors"].to_string().contains("NOSPACE");
-    if (is_full || has_alarm) && !previous.is_null() {
+    if (is_near_quota || has_alarm) && !previous.is_null() {
         store::compact(dir, &previous["header"]["revision"]).await?;
     }
-    if has_alarm && !is_full {
+    if has_alarm && !is_near_quota {
         let raised =
             store::call(dir, "maintenance/alarm", json!({"action": "GET", "alarm": "NOSPACE"})).await?;
         for alarm in raised["alarms"].as_array().into_iter().flatten() {

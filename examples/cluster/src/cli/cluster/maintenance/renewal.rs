@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use super::report::Report;
 use super::{LOOK, keys};
 use crate::certificates::{self, AUTHORITIES, CertificateFile};
-use crate::cli::cluster::{Flags, Store, identities, statics};
+use crate::cli::cluster::{Flags, Store, fence, identities, statics};
 use crate::cli::{Failure, reach};
 
 /// Runs until the keys are others than those `loaded`; then, why the process has to start again.
@@ -44,6 +44,14 @@ async fn pass(flags: &Flags, has_ca: bool, report: &Report) {
     if let Err(error) = renewed.unwrap_or_else(|panic| Err(panic.into())) {
         let message = format!("certificate renewal failed: {}", reach::explained(&*error));
         report.warn("CertificateRenewalFailed", &message).await;
+    }
+    let latest = fence::read_epochs(&flags.data_dir).unwrap_or_default().pop();
+    if let Some(epoch) = latest.filter(|_| fence::epoch_in_certificate(&flags.data_dir) < latest) {
+        let message = format!(
+            "pki/apiserver.crt lacks the name {}, which workers may require since the last recovery or restore",
+            epoch.server_name()
+        );
+        report.warn("CertificateNameMissing", &message).await;
     }
     for warning in
         CertificateFile::all(&flags.data_dir).iter().filter_map(|file| file.warning(Timestamp::now()))

@@ -28,7 +28,7 @@ pub(in crate::cli::cluster) struct State {
     pub(in crate::cli::cluster) has_store: bool,
     /// Whether the last start was with `--store etcd=`.
     pub(in crate::cli::cluster) external_store: bool,
-    /// Whether an earlier start with it was complete.
+    /// Whether this cluster has ever run with an external etcd.
     pub(super) had_external_store: bool,
     /// The digest of the CAs and service account keys that the process started with; none on a worker.
     pub(in crate::cli::cluster) keys: Option<String>,

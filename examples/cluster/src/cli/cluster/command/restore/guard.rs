@@ -1,4 +1,4 @@
-//! What has to hold before a restore replaces anything.
+//! The checks before a restore replaces anything.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -54,7 +54,7 @@ async fn running_servers(own: &Flags, staged_dir: &Path, staged: &dyn Store) -> 
     let mut addresses = api_addresses(staged).await?;
     addresses.retain(|address| !is_local(address.ip()) && own_server != format!("https://{address}"));
     let ask = async |address: &SocketAddr| {
-        let handshake = fence::offered(&address.to_string(), &ca).await;
+        let handshake = fence::fetch_epochs(&address.to_string(), &ca).await;
         handshake.ok().map(|_| Peer { name: address.ip().to_string(), state: PeerState::Running })
     };
     Ok(futures::future::join_all(addresses.iter().map(ask)).await.into_iter().flatten().collect())
