@@ -305,20 +305,23 @@ async fn a_name_in_a_certificate_is_refused_once_there_are_users() {
     }
     let plain = ServerConfig { bcrypt_cost: 4, ..ServerConfig::default() };
     let plain = serve(EtcdServer::with_config(store.clone(), plain)).await;
-    let range = async |name: &str, endpoint: &str, version: &str| {
+    let range = async |name: &str, endpoint: &str, version: &str, body: &str| {
         let mut command = Command::new("curl");
-        command.current_dir(dir.path()).args(["-s", version, "--cacert", "ca", "--cert", name, "-d"]);
-        let output = command.args(["{\"key\":\"YQ==\"}", endpoint]).output().await.ok()?;
-        Some(String::from_utf8(output.stdout).unwrap())
+        command.current_dir(dir.path()).args(["-sS", version, "--cacert", "ca", "--cert", name, "-d"]);
+        let output = command.args([body, endpoint]).output().await.unwrap();
+        assert!(output.status.success(), "{version}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
     };
+    let body = r#"{"key":"YQ=="}"#;
     let [named, unnamed] = [&endpoints[0], &endpoints[1]];
-    let told = range("named", named, "--http1.1").await.unwrap();
+    let told = range("named", named, "--http1.1", body).await;
     assert!(told.contains("\"header\""), "{told}");
     enable_users(&plain).await;
     for version in ["--http1.1", "--http2"] {
-        let told = range("named", named, version).await.unwrap();
+        // The refusal does not wait for a body, and curl may lose an answer that arrives while it is still sending.
+        let told = range("named", named, version, "").await;
         assert!(told.starts_with("CommonName of client sending a request against gateway"), "{told}");
-        let told = range("unnamed", unnamed, version).await.unwrap();
+        let told = range("unnamed", unnamed, version, body).await;
         assert_eq!(told, refusal(3, "etcdserver: user name is empty"));
     }
 }
