@@ -1,5 +1,6 @@
 //! The image that is this program.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -36,5 +37,13 @@ impl ImageService for Images {
 
     async fn usage(&self) -> Result<FsUsage> {
         self.0.usage().await
+    }
+
+    async fn filesystem(&self) -> Result<Option<PathBuf>> {
+        self.0.filesystem().await
+    }
+
+    async fn prune(&self) -> Result<()> {
+        self.0.prune().await
     }
 }

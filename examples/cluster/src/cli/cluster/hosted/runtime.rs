@@ -9,9 +9,9 @@ use futures::stream::BoxStream;
 use jiff::Timestamp;
 use kube_node::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStats, ContainerStatus,
-    ContainerUser, DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation, NodeStats,
-    Resources, Runtime, RuntimeEvent, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxState,
-    SandboxStatus,
+    ContainerUser, DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageService, Isolation,
+    NodeStats, Resources, Runtime, RuntimeEvent, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId,
+    SandboxState, SandboxStatus,
 };
 use kube_node::{Error, Result};
 use parking_lot::Mutex;
@@ -225,6 +225,10 @@ impl Runtime for Hosting {
 
     async fn cpu_and_memory(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
         self.inner.cpu_and_memory(filter).await
+    }
+
+    async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
+        if self.role(id).is_some() { Ok(None) } else { self.inner.writable_layer(id).await }
     }
 
     async fn node_stats(&self) -> Result<Option<NodeStats>> {
