@@ -42,6 +42,7 @@ fn a_fifo_has_blank_fields_and_its_mode() {
 fn sizes_and_checksums_are_read_as_go_does() {
     let (mut folder, mut empty) = (header(EntryType::Directory, 4096), header(EntryType::Regular, 0));
     folder.set_path("short").unwrap();
+    folder.set_mode(0o750);
     folder.set_cksum();
     empty.set_path("é").unwrap();
     empty.as_old_mut().size.fill(0);
@@ -72,9 +73,13 @@ fn sparse_files_have_their_holes() {
 
 #[test]
 fn names_are_read_as_go_does() {
+    let mut folder = header(EntryType::Regular, 0);
+    folder.as_old_mut().name[..4].copy_from_slice(b"old/");
+    folder.set_mode(0o750);
+    folder.set_cksum();
     let tar = Tar::new()
         .entry(EntryType::XGlobalHeader, "/tmp/GlobalHead.1", "", "6 a=b\n")
-        .file("old/", "")
+        .append(&folder, b"")
         .file("old/x/../f", "1");
     let layer = extracted(&tar.file("../g", "2").hard_link("g", "g").bytes());
     assert_eq!((read(&layer, "old/f"), read(&layer, "g")), ("1".into(), "2".into()));
