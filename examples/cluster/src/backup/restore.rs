@@ -130,7 +130,7 @@ fn staging_dir(data_dir: &Path) -> io::Result<(TempDir, File)> {
     lock.lock().map(|()| (staged, lock))
 }
 
-/// Removes the staging directories that nobody has locked. Nobody makes a new one while the returned lock is held.
+/// Removes unlocked staging directories. The returned lock keeps other restores from creating one.
 fn lock_and_sweep(data_dir: &Path) -> io::Result<File> {
     let lock = File::open(data_dir)?;
     lock.lock()?;

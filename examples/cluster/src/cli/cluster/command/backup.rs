@@ -11,7 +11,7 @@ use crate::cli::cluster::maintenance::{BackupTarget, backups, store};
 use crate::cli::cluster::node_name;
 use crate::cli::progress::Progress;
 
-/// Words that are meant as a subcommand. A file of that name would hold all keys where nobody expects them.
+/// Words that are likely meant as a subcommand. Taken for a file name, they would put all keys in an unexpected file.
 const VERBS: [&str; 22] = [
     "create", "save", "new", "now", "take", "run", "restore", "delete", "remove", "rm", "prune", "clean",
     "verify", "check", "status", "show", "get", "describe", "info", "schedule", "download", "help",

@@ -48,7 +48,7 @@ async fn call_within(limit: Duration, dir: &Path, method: &str, request: Value) 
         .map_err(|_| "request timed out")?
 }
 
-/// Compacts up to `revision`, unless somebody has already.
+/// Compacts up to `revision`. A revision that is already compacted is no error.
 pub(super) async fn compact(dir: &Path, revision: &Value) -> Result<(), Failure> {
     match call_within(SNAPSHOT_PATIENCE, dir, "kv/compaction", json!({"revision": revision})).await {
         Err(error) if !error.to_string().contains("has been compacted") => Err(error),
