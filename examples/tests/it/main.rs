@@ -9,3 +9,4 @@ mod operations;
 mod released;
 mod scheduler;
 mod server;
+mod snapshots;
