@@ -47,29 +47,14 @@
 //! - There is no cluster DNS, ingress, network policy enforcement or metrics server unless you run their crates with a client of the cluster.
 //! - Service account tokens need a key ([`kube_api::Config::service_account_key`]), and CSRs a signer ([`Builder::controller_manager`]).
 
-#[cfg(feature = "backup")]
-pub mod backup;
-mod builder;
-pub mod certificates;
 #[cfg(feature = "cli")]
 pub mod cli;
-mod clients;
-mod cluster;
-mod error;
-pub mod kubelets;
-mod node;
-mod serve;
-#[cfg(feature = "testing")]
-pub mod testing;
-pub mod volumes;
-mod working;
 
-pub use builder::Builder;
-pub use cluster::Cluster;
-pub use error::{Error, Result};
-pub use node::Node;
+#[cfg(feature = "backup")]
+pub use kube_cluster_backup as backup;
+pub use kube_cluster_compose::{Builder, Cluster, Error, Node, Result, certificates, kubelets, volumes};
 #[cfg(feature = "testing")]
-pub use testing::TestCluster;
+pub use kube_cluster_compose::{testing, testing::TestCluster};
 pub use {k8s_openapi, kube, kube_api, kube_ctrl, kube_netproxy, kube_node, kube_sched, kube_store};
 
 #[cfg(doctest)]

@@ -1,44 +1,12 @@
 //! The programs `cluster`, `kubelet`, `kube-apiserver` and the others as functions: flags, logs, signals, join, HA, static pods (feature `cli`).
 //!
-//! Linux only. Each binary is a `main` that calls one of [`programs`].
+//! Linux only. Each binary is a `main` that calls [`cluster::main`] or one of [`programs`].
 
-pub mod accounts;
-mod allocator;
-pub mod audit_flags;
-pub mod client;
-pub mod cluster;
-pub mod cores;
-pub mod deciders;
-pub mod demo;
-pub mod demo_image;
-pub mod encryption;
-pub mod etcd;
-pub mod etcd_member;
-pub mod etcdctl;
-pub mod gated_network;
-pub mod health;
-pub mod kubeconfig;
-pub mod machine;
-pub mod node_identity;
-pub mod node_role;
-pub mod pod_validation;
-pub mod programs;
-pub mod progress;
-pub mod reach;
-pub mod rights;
-pub mod role_logs;
-pub mod roles;
-pub mod scheduler;
-pub mod served;
-pub mod serving_flags;
-pub mod state_dir;
-pub mod stock_flags;
-mod systemd;
-pub mod tls_flags;
-pub mod users;
-
-pub use crate::{kubelets as agents, volumes};
-pub use allocator::Allocator;
-
-/// Why a binary ends early: for a person to read.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub use kube_cluster_compose::{Failure, gated_network, kubelets as agents, rbac as rights, volumes};
+pub use kube_cluster_machine as cluster;
+pub use kube_cluster_programs::{
+    Allocator, accounts, audit_flags, authorizers as deciders, binaries as programs, client, cores, demo,
+    demo_image, encryption, etcd, etcd_member, etcdctl, health, host as machine, kubeconfig, node_identity,
+    node_role, pod_validation, progress, reach, role_logs, roles, scheduler, served, serving_flags,
+    state_dir, stock_flags, tls_flags, users,
+};

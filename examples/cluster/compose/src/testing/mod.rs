@@ -1,0 +1,48 @@
+//! A cluster for tests: a real API server, controllers and scheduler, with simulated nodes. No root, no file, no socket.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> kube_cluster_compose::Result<()> {
+//! # use kube_cluster_compose as kube_cluster;
+//! use kube_cluster::k8s_openapi::api::batch::v1::Job;
+//! use kube_cluster::testing::{Script, TestCluster};
+//!
+//! let cluster = TestCluster::builder().start().await?;
+//! let run_for = Some(std::time::Duration::from_secs(60));
+//! cluster.script("backup", Script { run_for, ..Script::default() });
+//! cluster.apply("
+//! apiVersion: batch/v1
+//! kind: Job
+//! metadata: {name: nightly}
+//! spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: backup}]}}}
+//! ").await?;
+//! cluster.wait_ready::<Job>("nightly").await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Paused time
+//! Under `#[tokio::test(start_paused = true)]` (tokio's feature `test-util`) minutes pass in milliseconds, the cluster's clock starts at
+//! 2030-01-01, and **the same seed gives the same history**: the same writes in the same order, with the same names, UIDs and timestamps.
+//! For that, requests reach the API server one at a time, each after a simulated millisecond. Your own code has to be deterministic too,
+//! and should take the time from [`Cluster::clock`](crate::Cluster::clock). With real time only the seed is the same.
+//!
+//! # Limits
+//! - Nothing runs in pods, and nothing can connect to them; a [`Script`] says what containers seem to do.
+//! - No ServiceAccount has to exist, and no tokens are issued.
+//! - [Faults](Fault) hit the clients that the test hands out, not the cluster's own components, nor clients of a kubeconfig.
+
+mod apply;
+mod builder;
+mod cluster;
+mod faults;
+mod node;
+mod report;
+mod sequencer;
+mod wait;
+
+pub use builder::TestBuilder;
+pub use cluster::TestCluster;
+pub use faults::Fault;
+pub use kube_node::runtime::fake::{Command, Script};
+pub use node::TestNode;

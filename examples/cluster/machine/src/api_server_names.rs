@@ -1,0 +1,93 @@
+//! The names and addresses under which clients reach an API server or a Service. No kubelet gets a serving certificate for one
+//! without an administrator's approval, since it could then pose as that server.
+//!
+//! `--tls-san` is each machine's own, and only one machine runs the approver, so every machine publishes its list in a ConfigMap.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ipnet::{IpNet, Ipv4Subnets, Ipv6Subnets};
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
+use kube::Client;
+use kube::api::{Patch, PatchParams};
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::host;
+use kube_ctrl::certificates::ServingApprover;
+use kube_ctrl::runner::Informers;
+use serde_json::{Map, Value, json};
+
+use super::Flags;
+use super::built_in::BuiltIn;
+
+/// In `kube-system`, with a key for each control plane node.
+pub(super) const CONFIG_MAP: &str = "api-server-names";
+
+pub(super) fn approver(flags: &Flags) -> impl FnOnce(&Arc<Informers>) -> ServingApprover + Send + use<> {
+    let own = reserved(flags);
+    move |informers| ServingApprover::new(informers).reserving(own).reserving_from("kube-system", CONFIG_MAP)
+}
+
+pub(super) async fn publish(flags: &Flags, built_in: &mut BuiltIn<'_>) {
+    let names = reserved(flags).join("\n");
+    built_in.keep("the API server's reserved names", move |admin| write(admin, names.clone())).await;
+}
+
+/// Writes this machine's key, and removes those of machines whose Nodes are gone.
+async fn write(admin: Client, names: String) -> Result<(), Failure> {
+    let (maps, own) = (objects::namespaced::<ConfigMap>(&admin, "kube-system"), host::host_name());
+    let stored = maps.get_opt(CONFIG_MAP).await?.map(|map| map.data["data"].clone()).unwrap_or_default();
+    let mut changes = Map::from_iter((stored[&own] != names).then(|| (own.clone(), names.into())));
+    for node in stored.as_object().into_iter().flat_map(Map::keys).filter(|node| **node != own) {
+        if objects::all::<Node>(&admin).get_metadata_opt(node).await?.is_none() {
+            changes.insert(node.clone(), Value::Null);
+        }
+    }
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let object = json!({"metadata": {"name": CONFIG_MAP}, "data": changes});
+    match stored.is_null() {
+        true => objects::put(&maps, object).await,
+        false => {
+            Ok(maps.patch(CONFIG_MAP, &PatchParams::default(), &Patch::Merge(object)).await.map(drop)?)
+        }
+    }
+}
+
+fn reserved(flags: &Flags) -> Vec<String> {
+    let (names, ips) = flags.maintenance.sans();
+    let ips = ips.into_iter().chain(flags.features.virtual_ip).map(IpNet::from);
+    let balancers: Vec<IpNet> = match flags.features.load_balancer_range {
+        Some((IpAddr::V4(first), IpAddr::V4(last))) => {
+            Ipv4Subnets::new(first, last, 0).map(IpNet::V4).collect()
+        }
+        Some((IpAddr::V6(first), IpAddr::V6(last))) => {
+            Ipv6Subnets::new(first, last, 0).map(IpNet::V6).collect()
+        }
+        _ => vec![flags.load_balancer_cidr],
+    };
+    let ranges = ips.chain(flags.service_cidrs()).chain(balancers).map(|range| range.to_string());
+    names.into_iter().map(str::to_owned).chain(ranges).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[test]
+    fn tls_sans_virtual_ip_and_service_ranges_are_reserved() {
+        let typed = "cluster --tls-san api.example.test,192.0.2.101 --virtual-ip 192.0.2.100 \
+            --load-balancer-range 192.0.2.200-192.0.2.202";
+        let expected = [
+            "api.example.test",
+            "192.0.2.101/32",
+            "192.0.2.100/32",
+            "10.96.0.0/12",
+            "192.0.2.200/31",
+            "192.0.2.202/32",
+        ];
+        assert_eq!(reserved(&Flags::parse_from(typed.split_whitespace())), expected);
+    }
+}

@@ -1,0 +1,119 @@
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::host;
+use kube_cluster_programs::node_role::{open_cri, open_embedded, pod_network};
+use kube_netproxy::{Dataplane, Nftables};
+use kube_node::network::mesh::Router;
+use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter};
+
+use super::{Flags, Runtime, mesh};
+
+/// Below these folders of the state everything that is mounted is a pod's.
+const MOUNTS: [&str; 4] = ["kubelet/pods", "kubelet/plugins", "sandboxes", "run"];
+
+/// Stops and removes this cluster's pods, and takes back what it changed on this machine.
+pub(super) async fn clean(flags: &Flags) -> Result<(), Failure> {
+    let dir = flags.data_dir.canonicalize()?;
+    match flags.runtime() {
+        Runtime::Embedded => {
+            remove_pods(Arc::new(open_embedded(&flags.data_dir, &[flags.cluster_cidr]).await?), None).await?;
+        }
+        Runtime::Cri(socket) => {
+            // Others may use the same runtime.
+            let known = known_pods(&dir.join("kubelet/pods"))?;
+            remove_pods(Arc::new(open_cri(&socket, flags.cgroup_driver).await?), Some(known)).await?;
+        }
+        Runtime::Fake => {}
+    }
+    if !host::is_root() {
+        return Ok(());
+    }
+    unmount(&dir)?;
+    super::storage::local(flags).detach_all().await?;
+    super::host_setup::clean(flags).await?;
+    Router::new(mesh::config(flags, ""))?.cleanup().await?;
+    pod_network(&flags.data_dir, &[flags.cluster_cidr])?.cleanup().await?;
+    Ok(Nftables::new(kube_netproxy::Config::default())?.cleanup().await?)
+}
+
+/// The pods that this cluster's kubelet has folders of.
+fn known_pods(dir: &Path) -> Result<BTreeSet<String>, Failure> {
+    match std::fs::read_dir(dir) {
+        Ok(entries) => Ok(entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(BTreeSet::new()),
+        Err(error) => Err(format!("{}: {error}", dir.display()).into()),
+    }
+}
+
+/// Ends the pods with these uids, or all.
+async fn remove_pods(runtime: Arc<dyn Seam>, uids: Option<BTreeSet<String>>) -> Result<(), Failure> {
+    let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
+    let ours = |uid: &String| uids.as_ref().is_none_or(|uids| uids.contains(uid));
+    for sandbox in sandboxes.into_iter().filter(|sandbox| ours(&sandbox.pod.uid)) {
+        let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
+        for container in runtime.containers(&filter).await? {
+            runtime.stop_container(&container.id, Duration::ZERO, None).await?;
+            runtime.remove_container(&container.id).await?;
+        }
+        runtime.stop_sandbox(&sandbox.id).await?;
+        runtime.remove_sandbox(&sandbox.id).await?;
+    }
+    Ok(())
+}
+
+/// Unmounts what pods had mounted below the state folder, the newest first. What somebody else mounted there stays: the disk that the
+/// state is on, say.
+fn unmount(dir: &Path) -> Result<(), Failure> {
+    let mounts = std::fs::read("/proc/self/mounts")?;
+    for point in pods_mounts(&mounts, dir).iter().rev() {
+        rustix::mount::unmount(point, rustix::mount::UnmountFlags::DETACH)
+            .map_err(|error| format!("unmount {}: {error}", point.display()))?;
+    }
+    Ok(())
+}
+
+fn pods_mounts(mounts: &[u8], dir: &Path) -> Vec<PathBuf> {
+    let folders = MOUNTS.map(|folder| dir.join(folder));
+    let points =
+        mounts.split(|byte| *byte == b'\n').filter_map(|line| line.split(|byte| *byte == b' ').nth(1));
+    let below = |point: &PathBuf| folders.iter().any(|folder| point.starts_with(folder) && point != folder);
+    points.map(|point| PathBuf::from(unescape(OsStr::from_bytes(point)))).filter(below).collect()
+}
+
+/// The kernel writes blanks, tabs, line ends and backslashes as a backslash with three octal digits.
+fn unescape(text: &OsStr) -> OsString {
+    let (mut rest, mut plain) = (text.as_bytes(), Vec::new());
+    while let Some((first, after)) = rest.split_first() {
+        let code = after.first_chunk::<3>().filter(|_| *first == b'\\');
+        let code = code.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());
+        plain.push(code.unwrap_or(*first));
+        rest = if code.is_some() { after.get(3..).unwrap_or_default() } else { after };
+    }
+    OsString::from_vec(plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn security_44_only_what_pods_had_is_unmounted() {
+        let mounts = b"/dev/sdb /srv/my\\040state ext4 rw 0 0\n\
+            /dev/sdc /srv/my\\040state/store ext4 rw 0 0\n\
+            /dev/sdd /srv/my\\040state/kubelet/pods ext4 rw 0 0\n\
+            tmpfs /srv/my\\040state/kubelet/pods/1/volumes/a tmpfs rw 0 0\n\
+            overlay /srv/my\\040state/sandboxes/2/rootfs overlay rw 0 0\n\
+            tmpfs /srv/my\\040state2/sandboxes/2/rootfs tmpfs rw 0 0\n";
+        let found = pods_mounts(mounts, Path::new("/srv/my state"));
+        assert_eq!(
+            found,
+            ["/srv/my state/kubelet/pods/1/volumes/a", "/srv/my state/sandboxes/2/rootfs"].map(PathBuf::from)
+        );
+    }
+}

@@ -1,0 +1,78 @@
+//! `cluster console`: the web view, on loopback.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use kube::config::Kubeconfig;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::{client, host, reach};
+use kube_console::{Access, Console};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+const MAX_CONNECTIONS: usize = 256;
+
+#[derive(clap::Args, Debug)]
+pub(super) struct ConsoleCommand {
+    /// The kubeconfig [default: as kubectl finds it, or else that of this machine's cluster].
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// The kubeconfig's context [default: the current one].
+    #[arg(long, value_name = "NAME")]
+    context: Option<String>,
+    /// The port on 127.0.0.1 [default: a free one].
+    #[arg(long, value_name = "PORT")]
+    port: Option<u16>,
+}
+
+impl ConsoleCommand {
+    pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
+        let mut kubeconfig = self.read()?;
+        kubeconfig.current_context = self.context.or(kubeconfig.current_context);
+        let context = kubeconfig.current_context.clone().unwrap_or_default();
+        let config = client::config(kubeconfig).await?;
+        let title = format!("{context} at {}", config.cluster_url.to_string().trim_end_matches('/'));
+        let (token, port) = (uuid::Uuid::new_v4().simple().to_string(), self.port.unwrap_or(0));
+        let console = Console::new(reach::client(config)?, Access::token(&token)).titled(&title);
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+        let listener = listener.map_err(|error| format!("listen on 127.0.0.1:{port}: {error}"))?;
+        Progress::new().say(&format!(
+            "The console of {title}:\n\n  http://{}/#token={token}\n\nWhoever has this link acts as you, until Ctrl-C.",
+            listener.local_addr()?
+        ));
+        shutdown.run_until_cancelled(serve(listener, console)).await;
+        Ok(())
+    }
+
+    fn read(&self) -> Result<Kubeconfig, Failure> {
+        let own = host::default_data_dir().join("admin.kubeconfig");
+        let is_named = std::env::var_os("KUBECONFIG").is_some_and(|named| !named.is_empty());
+        Ok(match &self.kubeconfig {
+            Some(path) => Kubeconfig::read_from(path)?,
+            None if is_named || !own.exists() => Kubeconfig::read()?,
+            None => Kubeconfig::read().or_else(|_| Kubeconfig::read_from(own))?,
+        })
+    }
+}
+
+async fn serve(listener: TcpListener, console: Console) {
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            Some(_) = connections.join_next() => {}
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
+                Ok((stream, _)) => {
+                    let (stream, service) = (TokioIo::new(stream), TowerToHyperService::new(console.clone()));
+                    connections.spawn(http1::Builder::new().timer(TokioTimer::new()).serve_connection(stream, service));
+                }
+                Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+            },
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! `cluster csi-driver`: local volumes for any kubelet.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::host;
+use kube_node::csi::CsiServer;
+use kube_node::{LocalVolumes, VolumeFolders};
+use tokio_util::sync::CancellationToken;
+
+#[derive(clap::Args, Debug)]
+pub(super) struct CsiDriver {
+    /// The socket to serve; one in a kubelet's plugins_registry/ registers itself.
+    #[arg(long, value_name = "SOCKET")]
+    endpoint: String,
+    /// The directory of the volumes.
+    #[arg(long, value_parser = host::absolute, value_name = "DIR")]
+    dir: PathBuf,
+    /// The driver's name. The kubelets of `cluster` have the default one built in.
+    #[arg(long, default_value = LocalVolumes::DRIVER, value_name = "NAME")]
+    name: String,
+    /// This node's ID, which is also its topology.
+    #[arg(long, default_value_t = host::host_name(), value_name = "NAME")]
+    node_id: String,
+}
+
+impl CsiDriver {
+    pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
+        let socket = PathBuf::from(self.endpoint.trim_start_matches("unix://"));
+        let volumes =
+            Arc::new(LocalVolumes::new(VolumeFolders::new(self.dir)).named(self.name).on_node(&self.node_id));
+        shutdown
+            .run_until_cancelled(CsiServer::new(volumes.clone()).with_provisioner(volumes).listen(&socket)?)
+            .await;
+        // A kubelet deregisters a driver when its socket goes.
+        Ok(std::fs::remove_file(socket)?)
+    }
+}

@@ -1,0 +1,70 @@
+//! What containers need of the kernel.
+
+use std::fs;
+use std::path::Path;
+
+use kube_cluster_programs::host;
+
+use super::Finding;
+use crate::{Flags, Runtime};
+
+const OLDEST: (u32, u32) = (5, 13);
+/// Kernel options, each with its module.
+const OPTIONS: [(&str, &str); 10] = [
+    ("OVERLAY_FS", "overlay"),
+    ("VETH", "veth"),
+    ("VXLAN", "vxlan"),
+    ("NF_TABLES", "nf_tables"),
+    ("NFT_CT", "nft_ct"),
+    ("NFT_NAT", "nft_nat"),
+    ("NFT_MASQ", "nft_masq"),
+    ("NFT_NUMGEN", "nft_numgen"),
+    ("NFT_REJECT", "nft_reject"),
+    ("NFT_FIB_IPV4", "nft_fib_ipv4"),
+];
+const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
+
+pub(super) fn kernel(flags: &Flags) -> Vec<Finding> {
+    let release = rustix::system::uname().release().to_string_lossy().into_owned();
+    let mut numbers = release.split(['.', '-']).map(|number| number.parse().unwrap_or_default());
+    let is_old = numbers.next().zip(numbers.next()).is_some_and(|version| version < OLDEST);
+    let old = is_old
+        .then(|| Finding::failure(format!("Linux {release} is older than 5.13"), "install a newer kernel"));
+    let simulated = (!host::is_root() && flags.runtime() == Runtime::Fake)
+        .then(|| Finding::warning("not root: containers would be simulated", "run as root"));
+    Finding::all([old, modules(&release), simulated].into_iter().flatten(), format!("Linux {release}"))
+}
+
+fn modules(release: &str) -> Option<Finding> {
+    let folder = Path::new("/lib/modules").join(release);
+    let lists = ["modules.builtin", "modules.dep"]
+        .map(|list| fs::read_to_string(folder.join(list)).unwrap_or_default());
+    let config = fs::read_to_string(format!("/boot/config-{release}")).unwrap_or_default();
+    // A kernel without modules tells nothing of itself; one whose modules were removed by an upgrade has /proc/modules.
+    let has_loaded = fs::read_to_string("/proc/modules").is_ok_and(|loaded| !loaded.is_empty());
+    let is_there = |(option, module): &(&str, &str)| {
+        config.contains(&format!("CONFIG_{option}=y"))
+            || Path::new("/sys/module").join(module).exists()
+            || lists.iter().any(|list| list.contains(&format!("/{module}.ko")))
+    };
+    let missing: Vec<_> =
+        OPTIONS.iter().filter(|option| !is_there(option)).map(|(_, module)| *module).collect();
+    let remedy = format!("install the modules of Linux {release}, or reboot if the kernel was upgraded");
+    (has_loaded && !missing.is_empty())
+        .then(|| Finding::failure(format!("missing modules: {}", missing.join(", ")), remedy))
+}
+
+pub(super) fn cgroups() -> Vec<Finding> {
+    let root = Path::new("/sys/fs/cgroup");
+    let unified = fs::read_to_string(root.join("cgroup.controllers")).ok();
+    let has = |name: &str| match &unified {
+        Some(controllers) => controllers.split_whitespace().any(|controller| controller == name),
+        None => root.join(name).join("cgroup.procs").exists(),
+    };
+    let missing = CONTROLLERS.into_iter().filter(|name| !has(name)).map(|name| {
+        let remedy = format!("add cgroup_enable={name} to the kernel's command line, or delegate the controller to this container");
+        Finding::failure(format!("no {name} controller"), remedy)
+    });
+    let version = if unified.is_some() { "v2" } else { "v1" };
+    Finding::all(missing, format!("{version} with {}", CONTROLLERS.join(", ")))
+}

@@ -1,0 +1,107 @@
+//! `cluster doctor`: what on this machine would keep a cluster from working, and the remedy. It changes nothing.
+
+mod certificates;
+mod disk;
+mod kernel;
+mod network;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir;
+
+use super::{Flags, join, ranges};
+pub(super) use disk::pressure as disk_pressure;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Level {
+    Ok,
+    Warning,
+    Failure,
+}
+
+/// What one check has found.
+#[derive(Debug)]
+struct Finding {
+    level: Level,
+    what: String,
+    remedy: String,
+}
+
+impl Finding {
+    fn ok(what: impl Into<String>) -> Self {
+        Self { level: Level::Ok, what: what.into(), remedy: String::new() }
+    }
+
+    fn warning(what: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { level: Level::Warning, what: what.into(), remedy: remedy.into() }
+    }
+
+    fn failure(what: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { level: Level::Failure, ..Self::warning(what, remedy) }
+    }
+
+    /// The faults, or that all is well.
+    fn all(faults: impl IntoIterator<Item = Self>, well: impl Into<String>) -> Vec<Self> {
+        let faults: Vec<_> = faults.into_iter().collect();
+        if faults.is_empty() { vec![Self::ok(well)] } else { faults }
+    }
+
+    fn lines(&self, subject: &str) -> String {
+        let level = match self.level {
+            Level::Ok => "ok",
+            Level::Warning => "warning",
+            Level::Failure => "FAILED",
+        };
+        let remedy = if self.remedy.is_empty() {
+            String::new()
+        } else {
+            format!("\n{:24}remedy: {}", "", self.remedy)
+        };
+        format!("  {level:<8} {subject:<13}{}{remedy}", self.what)
+    }
+}
+
+/// The cluster or node that is asked about.
+struct Target {
+    flags: Flags,
+    /// It has never been started.
+    is_new: bool,
+    is_worker: bool,
+    runs: bool,
+}
+
+impl Target {
+    fn of(flags: Flags) -> Result<Self, Failure> {
+        let joined = join::flags_of(&flags.data_dir)?;
+        let is_worker = joined.is_some() && !flags.data_dir.join("pki/ca.key").exists();
+        let known = joined.map_or_else(|| ranges::remembered(&flags), |joined| Ok(Some(joined)))?;
+        let (is_new, runs) = (
+            !flags.data_dir.join("pki").exists() && known.is_none(),
+            state_dir::holder(&flags.data_dir).is_some(),
+        );
+        Ok(Self { flags: known.unwrap_or(flags), is_new, is_worker, runs })
+    }
+}
+
+/// Prints every finding; fails if one is a failure.
+pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
+    let patient = Target::of(flags)?;
+    let checks = [
+        ("kernel", kernel::kernel(&patient.flags)),
+        ("cgroups", kernel::cgroups()),
+        ("firewall", network::firewall(&patient).await),
+        ("ports", network::ports(&patient)),
+        ("ranges", network::address_ranges(&patient)),
+        ("clock", certificates::clock(&patient.flags.data_dir).await),
+        ("disk", disk::check(&patient.flags)),
+        ("certificates", certificates::check(&patient.flags.data_dir)),
+    ];
+    let findings =
+        checks.iter().flat_map(|(subject, findings)| findings.iter().map(move |finding| (subject, finding)));
+    findings.clone().for_each(|(subject, finding)| Progress::new().say(&finding.lines(subject)));
+    match findings.filter(|(_, finding)| finding.level == Level::Failure).count() {
+        0 => Ok(()),
+        1 => Err("1 check has failed".into()),
+        failed => Err(format!("{failed} checks have failed").into()),
+    }
+}

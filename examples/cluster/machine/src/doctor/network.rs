@@ -1,0 +1,96 @@
+//! Firewall, ports and address ranges.
+
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpListener};
+
+use kube_cluster_programs::host;
+use kube_node::network::firewall::Finding as Firewall;
+
+use super::{Finding, Target};
+use crate::{Flags, dns, host_setup, ranges};
+
+pub(super) async fn firewall(Target { flags, runs, .. }: &Target) -> Vec<Finding> {
+    if !host::is_root() {
+        return vec![Finding::warning("only root can read it", "run as root")];
+    }
+    let found = match host_setup::firewall(flags).inspect().await {
+        Ok(found) => found,
+        Err(error) => return vec![Finding::failure(error.to_string(), "load the module nf_tables")],
+    };
+    let findings = found.iter().map(|finding| match finding {
+        Firewall::Blocked { firewall, can_open: true, .. } if flags.manages_firewall() && !runs => {
+            Finding::ok(format!("{firewall} gets rules for the interfaces of pods at the start"))
+        }
+        Firewall::Blocked { firewall, remedy, .. } => {
+            Finding::failure(format!("{firewall} may drop the traffic of pods"), remedy)
+        }
+        open => Finding::ok(open.to_string()),
+    });
+    Finding::all(
+        findings.chain(found.iter().filter_map(|finding| for_others(finding, flags))),
+        "none that drops by default",
+    )
+}
+
+/// Ports are the administrator's to open, and matter only if there are other machines.
+fn for_others(finding: &Firewall, flags: &Flags) -> Option<Finding> {
+    let (Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. }) = finding else { return None };
+    let ports = [flags.secure_port, flags.kubelet_port, flags.ingress_http_port, flags.ingress_https_port];
+    let ports: Vec<_> = ports.iter().filter(|port| **port != 0).map(u16::to_string).collect();
+    let (ufw, firewalld, pods) = (ports.join(","), ports.join("/tcp,"), flags.cluster_cidr);
+    let commands = match firewall.as_str() {
+        "ufw" => format!("ufw allow {ufw}/tcp; ufw allow 8472/udp"),
+        "firewalld" => format!(
+            "firewall-cmd --permanent --add-port={{{firewalld}/tcp,8472/udp}}; \
+             firewall-cmd --permanent --zone=trusted --add-source={pods}; firewall-cmd --reload"
+        ),
+        _ => return None,
+    };
+    Some(Finding::ok(format!("for other machines: {commands}")))
+}
+
+pub(super) fn ports(Target { flags, runs, is_worker, .. }: &Target) -> Vec<Finding> {
+    if *runs {
+        return vec![Finding::ok("the cluster is running")];
+    }
+    // The port, its user, its flag, and whether a start fails without it.
+    let ports = [
+        (flags.kubelet_port, "the kubelet", Some("kubelet-port"), true),
+        (dns::PORT, "cluster DNS", None, true),
+        (flags.secure_port, "the API server", Some("secure-port"), true),
+        (flags.ingress_http_port, "Ingresses", Some("ingress-http-port"), false),
+        (flags.ingress_https_port, "Ingresses", Some("ingress-https-port"), false),
+        (2379, "etcdctl", None, false),
+    ];
+    let ports = ports.iter().take(if *is_worker { 2 } else { ports.len() }).filter(|(port, ..)| *port != 0);
+    let is_taken = |port| {
+        TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
+            .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+    };
+    let taken = ports.clone().filter(|(port, ..)| is_taken(*port)).map(|(port, user, flag, is_needed)| {
+        let other = flag.map(|flag| format!(", or name another with --{flag}")).unwrap_or_default();
+        let (what, remedy) = (
+            format!("{port}, for {user}, is in use"),
+            format!("stop what `ss -ltnp sport = {port}` shows{other}"),
+        );
+        if *is_needed { Finding::failure(what, remedy) } else { Finding::warning(what, remedy) }
+    });
+    let numbers: Vec<_> = ports.map(|(port, ..)| port.to_string()).collect();
+    Finding::all(taken, format!("{} are free", numbers.join(", ")))
+}
+
+pub(super) fn address_ranges(Target { flags, is_new, .. }: &Target) -> Vec<Finding> {
+    let checked = || {
+        let chosen = if *is_new { ranges::first(flags, drop)? } else { ranges::of(flags) };
+        let remedy = "move the machine to another network, or narrow the range with its flag";
+        let conflicts = ranges::conflicts(chosen, &ranges::networks(flags)?).into_iter();
+        let [services, pods, balancers] = chosen;
+        let well = format!("Services {services}, pods {pods}, load balancers {balancers}");
+        Ok(Finding::all(conflicts.map(|conflict| Finding::warning(conflict, remedy)), well))
+    };
+    checked().unwrap_or_else(|error: kube_cluster_compose::Failure| {
+        let error = error.to_string();
+        let (what, remedy) = error.rsplit_once(": ").unwrap_or((&error, ""));
+        vec![Finding::failure(what, remedy)]
+    })
+}

@@ -1,0 +1,102 @@
+//! The keys, and the EncryptionConfiguration that they make.
+
+use std::path::Path;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::{json_file, kubeconfig};
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+/// Both below `pki`, where static pods and backups find them.
+pub(super) const CONFIGURATION: &str = "encryption.yaml";
+const FILE: &str = "encryption-keys.json";
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Keyring {
+    /// Grows with every change.
+    pub(super) generation: u64,
+    /// The oldest first. All decrypt.
+    pub(super) keys: Vec<Key>,
+    /// The name of the one that encrypts, if any does.
+    pub(super) active: Option<String>,
+    /// Whether all Secrets have been written since that was chosen.
+    pub(super) is_rewritten: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Key {
+    pub(super) name: String,
+    secret: String,
+}
+
+pub(super) fn random<const N: usize>() -> Result<[u8; N], Failure> {
+    Ok(ring::rand::generate(&ring::rand::SystemRandom::new())
+        .map_err(|_| "failed to generate random bytes")?
+        .expose())
+}
+
+impl Keyring {
+    pub(super) fn read(pki: &Path) -> Result<Self, Failure> {
+        Ok(json_file::read(&pki.join(FILE))?.unwrap_or_default())
+    }
+
+    pub(super) fn write(&self, pki: &Path) -> Result<(), Failure> {
+        if self.generation > Self::read(pki)?.generation {
+            json_file::write(&pki.join(FILE), self)?;
+        }
+        let path = pki.join(CONFIGURATION);
+        if std::fs::read_to_string(&path).is_ok_and(|text| text == self.configuration()) {
+            return Ok(());
+        }
+        Ok(kubeconfig::replace(&path, &self.configuration())
+            .map_err(|error| format!("{}: {error}", path.display()))?)
+    }
+
+    /// Adds a key that does not encrypt yet; its name.
+    pub(super) fn add(&mut self) -> Result<String, Failure> {
+        let name = format!("key-{}", self.generation + 1);
+        self.keys.push(Key { name: name.clone(), secret: STANDARD.encode(random::<32>()?) });
+        Ok(name)
+    }
+
+    /// The first key of the first provider encrypts. `secretbox` has no limit on the writes with one key, as `aesgcm` has.
+    fn configuration(&self) -> String {
+        let mut keys: Vec<_> = self.keys.iter().collect();
+        keys.sort_by_key(|key| Some(&key.name) != self.active.as_ref());
+        let mut providers = Vec::from_iter((!keys.is_empty()).then(|| json!({"secretbox": {"keys": keys}})));
+        providers.insert(usize::from(self.active.is_some()).min(providers.len()), json!({"identity": {}}));
+        let resources = json!([{"resources": ["secrets"], "providers": providers}]);
+        json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources}).to_string()
+    }
+
+    /// As an API server's metrics show it when it has loaded these keys.
+    pub(super) fn digest(&self) -> String {
+        let hash = digest(&SHA256, self.configuration().as_bytes());
+        hash.as_ref().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_active_key_encrypts() {
+        let (pki, mut keyring) = (tempfile::tempdir().unwrap(), Keyring::default());
+        let first = async |keyring: &Keyring| {
+            keyring.write(pki.path()).unwrap();
+            kube_api::encrypt::Encryption::open(pki.path().join(CONFIGURATION)).await.unwrap();
+            let read: serde_json::Value = serde_json::from_str(&keyring.configuration()).unwrap();
+            read["resources"][0]["providers"][0]["secretbox"]["keys"][0]["name"].as_str().map(str::to_owned)
+        };
+        for _ in 0..2 {
+            let name = keyring.add().unwrap();
+            assert_eq!(first(&keyring).await, keyring.active);
+            (keyring.active, keyring.generation) = (Some(name), keyring.generation + 1);
+            assert_eq!(first(&keyring).await, keyring.active);
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Keeps clients away from the control plane nodes that a recovery or restore has left behind.
+//!
+//! Those have the same CA, and may form a quorum of their own. So each recovery starts an [`Epoch`], which is a further DNS name in
+//! the API server's certificate. A client that has seen it requires that name in every TLS handshake from then on. A header or an
+//! object would not do: kubectl could not check it, and a virtual IP can move between two requests.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube_api::pki::Pki;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::{etcd_member, json_file};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use x509_parser::extensions::GeneralName;
+
+/// A name that every API server has, and no node can get.
+pub(super) const API_SERVER_NAME: &str = "kubernetes.default.svc";
+const SUFFIX: &str = ".recovery.kubernetes.default.svc";
+const FILE: &str = "pki/recoveries.json";
+/// How many epochs a certificate names, for copies of earlier kubeconfigs.
+const MAX_EPOCHS: usize = 16;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The time of a recovery or restore, in seconds since 1970. A later one supersedes it, also one from an earlier backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Epoch(pub(super) i64);
+
+impl Epoch {
+    pub(super) fn server_name(self) -> String {
+        format!("{}{SUFFIX}", self.0)
+    }
+
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        name.strip_suffix(SUFFIX)?.parse().ok().map(Self)
+    }
+}
+
+/// The epochs of this machine's cluster, the oldest first.
+pub(super) fn read_epochs(dir: &Path) -> Result<Vec<Epoch>, Failure> {
+    Ok(json_file::read(&dir.join(FILE))?.unwrap_or_default())
+}
+
+/// Adds epochs to those of the data directory. They are in the certificate from the next start on.
+pub(super) fn add_epochs(dir: &Path, further: Vec<Epoch>) -> Result<(), Failure> {
+    let mut all = [read_epochs(dir)?, further].concat();
+    all.sort_unstable();
+    all.dedup();
+    all.drain(..all.len().saturating_sub(MAX_EPOCHS));
+    if all.is_empty() { Ok(()) } else { json_file::write(&dir.join(FILE), &all) }
+}
+
+/// Starts an epoch after those that are stored, even if the clock is behind.
+pub(super) fn advance(dir: &Path, now: Timestamp) -> Result<Epoch, Failure> {
+    let next = read_epochs(dir)?.last().map_or(0, |last| last.0.saturating_add(1));
+    let epoch = Epoch(now.as_second().max(next));
+    add_epochs(dir, vec![epoch]).map(|()| epoch)
+}
+
+/// Adds an epoch to the API server's certificate, whose other names only the flags of a start know. A certificate that the cluster
+/// did not issue stays as it is.
+pub(super) fn reissue(dir: &Path, epoch: Epoch) -> Result<(), Failure> {
+    let (mut names, pki) = (own_names(dir), Pki::open(dir.join("pki"), Timestamp::now())?);
+    names.dns.push(epoch.server_name());
+    let dns = Vec::from_iter(names.dns.iter().map(String::as_str));
+    Ok(pki.server("apiserver", "kube-apiserver", &dns, &names.ips).map(drop)?)
+}
+
+/// The latest epoch in this machine's API server certificate.
+pub(super) fn epoch_in_certificate(dir: &Path) -> Option<Epoch> {
+    own_names(dir).epochs().pop()
+}
+
+/// The epochs, the oldest first, of the API server at `HOST:PORT`.
+///
+/// # Errors
+/// If nothing there completes a handshake as an API server of this CA.
+pub(super) async fn fetch_epochs(address: &str, ca_pem: &str) -> Result<Vec<Epoch>, Failure> {
+    let connector = TlsConnector::from(Arc::new(etcd_member::client_tls(None, ca_pem)?));
+    let name = ServerName::try_from(API_SERVER_NAME)?;
+    let handshake = async { connector.connect(name, TcpStream::connect(address).await?).await };
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
+    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    Ok(leaf.and_then(Names::of).unwrap_or_default().epochs())
+}
+
+fn own_names(dir: &Path) -> Names {
+    let certificate = CertificateDer::from_pem_file(dir.join("pki/apiserver.crt")).ok();
+    certificate.as_ref().and_then(Names::of).unwrap_or_default()
+}
+
+/// A certificate's subject alternative names.
+#[derive(Default)]
+struct Names {
+    dns: Vec<String>,
+    ips: Vec<IpAddr>,
+}
+
+impl Names {
+    fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+        let (parsed, mut names) = (x509_parser::parse_x509_certificate(certificate).ok()?.1, Self::default());
+        for name in &parsed.subject_alternative_name().ok()??.value.general_names {
+            match name {
+                GeneralName::DNSName(name) => names.dns.push((*name).to_owned()),
+                GeneralName::IPAddress(bytes) => {
+                    let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+                    names.ips.extend(v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)));
+                }
+                _ => {}
+            }
+        }
+        Some(names)
+    }
+
+    fn epochs(&self) -> Vec<Epoch> {
+        let mut epochs = Vec::from_iter(self.dns.iter().filter_map(|name| Epoch::parse(name)));
+        epochs.sort_unstable();
+        epochs
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recovery_epochs_rise_and_keep_the_certificates_other_names() {
+        let (folder, ip) = (tempfile::tempdir().unwrap(), IpAddr::from([192, 0, 2, 1]));
+        let (dir, now) = (folder.path(), Timestamp::now());
+        Pki::open(dir.join("pki"), now)
+            .unwrap()
+            .server("apiserver", "kube-apiserver", &["api.test"], &[ip])
+            .unwrap();
+        assert_eq!(epoch_in_certificate(dir), None);
+        let first = advance(dir, now).unwrap();
+        let second = advance(dir, Timestamp::UNIX_EPOCH).unwrap();
+        assert!(second > first, "also with a clock that is behind");
+        reissue(dir, second).unwrap();
+        let names = own_names(dir);
+        assert_eq!((epoch_in_certificate(dir), names.ips), (Some(second), vec![ip]));
+        assert!(names.dns.contains(&"api.test".to_owned()));
+    }
+}

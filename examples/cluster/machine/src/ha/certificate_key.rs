@@ -1,0 +1,90 @@
+//! The key that keeps a cluster's keys from whoever has only a token.
+
+use std::fmt;
+use std::str::FromStr;
+
+use kube_cluster_compose::Failure;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::rand::{SecureRandom, SystemRandom};
+
+/// A key of AES-256-GCM. A person carries it to the next machine; the cluster never sees it.
+#[derive(Clone)]
+pub(crate) struct CertificateKey([u8; 32]);
+
+impl CertificateKey {
+    pub(super) fn generate() -> Result<Self, Failure> {
+        random().map(Self)
+    }
+
+    /// The nonce, then the ciphertext with its tag.
+    pub(super) fn seal(&self, mut text: Vec<u8>) -> Result<Vec<u8>, Failure> {
+        let nonce = random::<NONCE_LEN>()?;
+        let seal = |key: LessSafeKey| {
+            key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text).ok()
+        };
+        self.cipher().and_then(seal).ok_or("failed to encrypt the keys")?;
+        Ok([&nonce, text.as_slice()].concat())
+    }
+
+    /// Nothing if it was sealed with another key, or changed since.
+    pub(super) fn open(&self, mut sealed: Vec<u8>) -> Option<Vec<u8>> {
+        let (nonce, text) = sealed.split_first_chunk_mut()?;
+        Some(
+            self.cipher()?
+                .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), text)
+                .ok()?
+                .to_vec(),
+        )
+    }
+
+    fn cipher(&self) -> Option<LessSafeKey> {
+        UnboundKey::new(&AES_256_GCM, &self.0).ok().map(LessSafeKey::new)
+    }
+}
+
+fn random<const N: usize>() -> Result<[u8; N], Failure> {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| "failed to generate random bytes")?;
+    Ok(bytes)
+}
+
+impl FromStr for CertificateKey {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+        let bytes: Option<Vec<u8>> = (0..text.len()).step_by(2).map(byte).collect();
+        bytes.and_then(|bytes| bytes.try_into().ok()).map(Self).ok_or("expected 64 hexadecimal digits")
+    }
+}
+
+impl fmt::Display for CertificateKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl fmt::Debug for CertificateKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CertificateKey").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_its_key_opens_what_was_not_changed() {
+        let (key, other) = (CertificateKey::generate().unwrap(), CertificateKey::generate().unwrap());
+        let mut sealed = key.seal(b"secret".into()).unwrap();
+        let typed: CertificateKey = key.to_string().parse().unwrap();
+        assert_eq!(typed.open(sealed.clone()).unwrap(), b"secret");
+        assert_eq!(other.open(sealed.clone()), None);
+        sealed[NONCE_LEN] ^= 1;
+        assert_eq!((key.open(sealed), key.open(Vec::new())), (None, None));
+        for wrong in ["0".repeat(63), "0".repeat(66), "g".repeat(64), "ä".repeat(32)] {
+            assert!(wrong.parse::<CertificateKey>().is_err(), "{wrong}");
+        }
+    }
+}

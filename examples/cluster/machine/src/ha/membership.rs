@@ -1,0 +1,107 @@
+//! What a machine of the control plane knows of its place among the others.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::json_file;
+use serde::{Deserialize, Serialize};
+
+use crate::Flags;
+use crate::maintenance::state;
+
+const FILE: &str = "control-plane.json";
+/// Where a member of the store answers clients.
+pub(super) const CLIENTS: u16 = 2379;
+const PEERS: u16 = 2380;
+
+/// A machine's place in a control plane of several.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Membership {
+    pub(crate) node: String,
+    /// Where the others reach it, for good.
+    pub(crate) address: IpAddr,
+    /// The machine that lets it in; the first has none.
+    pub(crate) sponsor: Option<IpAddr>,
+    /// Whether its member of the store has got its vote.
+    pub(crate) votes: bool,
+    /// Tells this etcd cluster from an earlier one at the same address, whose members may return.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    token: Option<String>,
+    secure_port: u16,
+    authorization_mode: Vec<String>,
+}
+
+pub(super) fn url(address: IpAddr, port: u16) -> String {
+    format!("https://{}", SocketAddr::new(address, port))
+}
+
+impl Membership {
+    pub(crate) fn first(node: String, flags: &Flags) -> Self {
+        let authorization_mode = flags.authorization_mode.iter().map(ToString::to_string).collect();
+        let (address, secure_port) = (flags.advertise_address(), flags.secure_port);
+        let token = Some(uuid::Uuid::new_v4().to_string());
+        Self { node, address, sponsor: None, votes: false, token, secure_port, authorization_mode }
+    }
+
+    /// That of a machine which this one lets in.
+    pub(crate) fn next(&self, node: &str, address: IpAddr) -> Self {
+        Self { node: node.to_owned(), address, sponsor: Some(self.address), votes: false, ..self.clone() }
+    }
+
+    pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
+        json_file::read(&dir.join(FILE))
+    }
+
+    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
+        json_file::write(&dir.join(FILE), self)
+    }
+
+    pub(crate) fn forget(dir: &Path) -> Result<(), Failure> {
+        [state::FILE, FILE].iter().try_for_each(|file| json_file::remove(&dir.join(file)))
+    }
+
+    /// The flags with what all these machines have agreed on.
+    pub(crate) fn over(&self, flags: Flags) -> Result<Flags, Failure> {
+        let authorization_mode =
+            self.authorization_mode.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
+        let (advertise_address, secure_port) = (Some(self.address), self.secure_port);
+        Ok(Flags { static_pods: true, advertise_address, secure_port, authorization_mode, ..flags })
+    }
+
+    /// The API server of one of the machines.
+    pub(crate) fn server(&self, machine: IpAddr) -> String {
+        url(machine, self.secure_port)
+    }
+
+    pub(super) fn peer_url(&self) -> String {
+        url(self.address, PEERS)
+    }
+
+    /// The machine need not have the address at which it is reached.
+    pub(crate) fn listens_at(&self) -> IpAddr {
+        if self.address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
+    }
+
+    /// What makes its etcd a member, whose certificates are in `pki`.
+    pub(crate) fn etcd_flags(&self, pki: &str) -> [String; 8] {
+        // No node has a capital letter in its name.
+        let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEERS))).unwrap_or_default();
+        [
+            format!("--initial-advertise-peer-urls={}", self.peer_url()),
+            format!("--initial-cluster={}={}{sponsor}", self.node, self.peer_url()),
+            format!("--initial-cluster-state={}", if sponsor.is_empty() { "new" } else { "existing" }),
+            format!("--initial-cluster-token={}", self.token.as_deref().unwrap_or("etcd-cluster")),
+            format!("--listen-peer-urls={}", url(self.listens_at(), PEERS)),
+            format!("--peer-cert-file={pki}/server.crt"),
+            format!("--peer-key-file={pki}/server.key"),
+            format!("--peer-trusted-ca-file={pki}/ca.crt"),
+        ]
+    }
+
+    #[cfg(test)]
+    pub(crate) fn example() -> Self {
+        Self::first("one".into(), &clap::Parser::parse_from(["cluster", "--node-ip", "192.0.2.1"]))
+    }
+}

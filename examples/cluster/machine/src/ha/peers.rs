@@ -1,0 +1,120 @@
+//! Whether the other control plane nodes allow this one to go on without them. Pure.
+
+/// The state of another voting member, as seen from this machine.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum PeerState {
+    HasQuorum,
+    /// It answers, but has no quorum.
+    Running,
+    /// Its machine refuses the connection.
+    Stopped,
+    /// It may be running, behind this error.
+    Unknown(String),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) name: String,
+    pub(crate) state: PeerState,
+}
+
+/// Refuses `cluster recover` unless the peers have no quorum. `force` vouches for what cannot be seen from here.
+pub(crate) fn check_recovery(peers: &[Peer], force: bool) -> Result<(), String> {
+    if let Some(peer) = peers.iter().find(|peer| peer.state == PeerState::HasQuorum) {
+        return Err(format!(
+            "etcd has a quorum, as {} says, so nothing was changed: start this machine's `cluster`, and it catches up",
+            peer.name
+        ));
+    }
+    let running =
+        Vec::from_iter(peers.iter().filter(|peer| peer.state == PeerState::Running).map(|peer| &*peer.name));
+    match force {
+        true => Ok(()),
+        false if !running.is_empty() && running.len() + 1 >= quorum(peers) => Err(format!(
+            "this machine and {} are a quorum, so nothing was changed: start `cluster` on all of them, or remove the others with --force",
+            running.join(", ")
+        )),
+        false => refuse_possible_quorum(peers),
+    }
+}
+
+/// Refuses `cluster restore` while a peer runs, or a quorum may.
+pub(crate) fn check_restore(peers: &[Peer]) -> Result<(), String> {
+    match peers.iter().find(|peer| matches!(peer.state, PeerState::HasQuorum | PeerState::Running)) {
+        Some(peer) => Err(format!(
+            "the control plane node {} is running, and a restore would found a second cluster with the same CA; nothing was changed: \
+             run `cluster leave --force` there first, or use --force",
+            peer.name
+        )),
+        None => refuse_possible_quorum(peers),
+    }
+}
+
+fn refuse_possible_quorum(peers: &[Peer]) -> Result<(), String> {
+    if peers.iter().filter(|peer| peer.state != PeerState::Stopped).count() < quorum(peers) {
+        return Ok(());
+    }
+    let unknown = peers.iter().filter_map(|peer| match &peer.state {
+        PeerState::Unknown(error) => Some(format!("{}: {error}", peer.name)),
+        _ => None,
+    });
+    Err(format!(
+        "cannot tell whether the other control plane nodes have a quorum ({}), so nothing was changed: use --force if they are lost for \
+         good, and not only cut off from this machine",
+        Vec::from_iter(unknown).join("; ")
+    ))
+}
+
+/// The majority of the peers and this machine.
+fn quorum(peers: &[Peer]) -> usize {
+    peers.len().div_ceil(2) + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One peer for each letter: with a quorum, running, stopped, or unknown.
+    fn peers(states: &str) -> Vec<Peer> {
+        let state = |letter| match letter {
+            'q' => PeerState::HasQuorum,
+            'r' => PeerState::Running,
+            's' => PeerState::Stopped,
+            _ => PeerState::Unknown("timed out".into()),
+        };
+        states.chars().map(|letter| Peer { name: letter.into(), state: state(letter) }).collect()
+    }
+
+    #[track_caller]
+    fn check(outcome: Result<(), String>, refusal: &str) {
+        let text = outcome.err().unwrap_or_default();
+        assert!(text.contains(refusal) && text.is_empty() == refusal.is_empty(), "{text:?}, not {refusal:?}");
+    }
+
+    #[test]
+    fn recover_needs_evidence_that_the_peers_have_no_quorum() {
+        for (states, refusal, forced) in [
+            ("qq", "has a quorum", "has a quorum"),
+            ("?q", "has a quorum", "has a quorum"),
+            ("??", "cannot tell", ""),
+            ("rs", "are a quorum", ""),
+            ("r??s", "cannot tell", ""),
+            ("ss", "", ""),
+            ("?s", "", ""),
+            ("?", "", ""),
+            ("r?ss", "", ""),
+        ] {
+            check(check_recovery(&peers(states), false), refusal);
+            check(check_recovery(&peers(states), true), forced);
+        }
+    }
+
+    #[test]
+    fn restore_is_refused_beside_running_or_unreachable_peers() {
+        for (states, refusal) in
+            [("qq", "second cluster"), ("sr", "second cluster"), ("??", "--force"), ("s?", ""), ("", "")]
+        {
+            check(check_restore(&peers(states)), refusal);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The keys that all machines of a control plane share, on their way to the next one.
+
+use std::path::Path;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Client;
+use kube_api::pki::Rotation;
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::kubeconfig;
+use kube_cluster_programs::state_dir::make_private;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{CertificateKey, Membership, promotion};
+use crate::Flags;
+
+/// Below `pki`. With these each machine signs its own certificates.
+const FILES: [&str; 7] =
+    ["ca.crt", "ca.key", "sa.key", "front-proxy/ca.crt", "front-proxy/ca.key", "etcd/ca.crt", "etcd/ca.key"];
+const ADVICE: &str = "run `cluster token create --print-join-command --control-plane`; only the latest command it printed is valid";
+
+/// What these files hold.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct SharedKeys([String; FILES.len()]);
+
+impl SharedKeys {
+    /// Where they wait, in `kube-system`.
+    pub(crate) const SECRET: &str = "kubeadm-certs";
+
+    pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
+        if Rotation::step(&dir.join("pki"))?.is_some() {
+            return Err(
+                "a rotation of the keys is in progress: `cluster certificate rotate-ca finish` comes first"
+                    .into(),
+            );
+        }
+        let mut keys = Self::default();
+        for (file, text) in FILES.iter().zip(&mut keys.0) {
+            let path = dir.join("pki").join(file);
+            let missing = |error| format!("{}: {error}. Is this a control plane node?", path.display());
+            *text = std::fs::read_to_string(&path).map_err(missing)?;
+        }
+        Ok(keys)
+    }
+
+    /// Seals them, and the seat of this machine, into a Secret that goes with the Secret `token`.
+    pub(crate) async fn upload(
+        &self,
+        admin: &Client,
+        membership: &Membership,
+        token: &str,
+    ) -> Result<CertificateKey, Failure> {
+        let (key, secrets) =
+            (CertificateKey::generate()?, objects::namespaced::<Secret>(admin, "kube-system"));
+        let sealed = STANDARD.encode(key.seal(serde_json::to_vec(&(self, membership))?)?);
+        let uid = secrets.get(token).await?.metadata.uid;
+        let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": token, "uid": uid});
+        let metadata = json!({"name": Self::SECRET, "ownerReferences": [owner]});
+        objects::put(&secrets, json!({"metadata": metadata, "data": {"sealed": sealed}})).await?;
+        Ok(key)
+    }
+
+    /// The keys, and the seat that they give to the node with these flags. Changes nothing.
+    pub(crate) async fn download(
+        bootstrap_client: &Client,
+        key: &CertificateKey,
+        node: &str,
+        flags: &Flags,
+    ) -> Result<(Self, Membership), Failure> {
+        promotion::check(flags)?;
+        let secret =
+            objects::namespaced::<Secret>(bootstrap_client, "kube-system").get_opt(Self::SECRET).await?;
+        let secret = secret.ok_or_else(|| format!("the cluster has not published its keys: {ADVICE}"))?;
+        let opened = key.open(STANDARD.decode(secret.data["data"]["sealed"].as_str().unwrap_or_default())?);
+        let opened = opened
+            .ok_or_else(|| format!("--certificate-key does not decrypt the cluster's keys: {ADVICE}"))?;
+        let (keys, sponsor): (Self, Membership) = serde_json::from_slice(&opened)?;
+        Ok((keys, sponsor.next(node, flags.node_ip())))
+    }
+
+    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
+        for (file, text) in FILES.iter().zip(&self.0) {
+            let path = dir.join("pki").join(file);
+            path.parent().map_or(Ok(()), make_private)?;
+            kubeconfig::replace(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,237 @@
+//! From an address, a token and a hash to a node's identity.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use k8s_openapi::api::core::v1::Node;
+use kube::client::Body;
+use kube::{Client, Config};
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::{client, host, json_file, kubeconfig, node_identity, reach};
+use kube_node::identity::{BootstrapToken, ClientIdentity, ClusterInfo, DiscoveryError, IdentityConfig};
+use serde_json::{Value, json};
+
+use super::failover::Servers;
+use super::joined::Joined;
+use super::settings::Settings;
+use crate::command::JoinFlags;
+use crate::ranges;
+
+/// How to get what is typed here.
+const ADVICE: &str =
+    "run `cluster token create --print-join-command` on the first machine to get the command";
+const FIREWALL: &str = "Is the cluster running there, and is its port open in the firewall?";
+const INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
+/// Whoever answers may be anybody.
+const MAX_INFO_BYTES: usize = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Finds out which cluster this is, and what a node of it has to know.
+pub(super) async fn discover(flags: &JoinFlags) -> Result<Joined, Failure> {
+    let (Some(address), Some(token), Some(hash)) = (&flags.address, &flags.token, &flags.ca_hash) else {
+        let dir = flags.data_dir.display();
+        return Err(format!(
+            "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
+        )
+        .into());
+    };
+    let name = flags.node_name.clone().unwrap_or_else(host::host_name);
+    check_name(&name)?;
+    let server = url(address)?;
+    // Who it is is not known yet: nothing is sent but the question, and the answer is not believed.
+    let mut anybody = Config::new(server.parse()?);
+    (anybody.accept_invalid_certs, anybody.root_cert) = (true, Some(Vec::new()));
+    let published = ask(&server, anybody).await?;
+    let info = ClusterInfo::verified(&published, token, hash).map_err(|why| distrust(&server, &why))?;
+    let bootstrap_client = bootstrap_client(&info.server, &info.ca_pem, token).await?;
+    let settings = Settings::fetch(&bootstrap_client).await.map_err(|error| told(&info.server, error))?;
+    refuse_taken(&bootstrap_client, &name, &info.server).await?;
+    let joined = Joined::new(info, name, settings, flags);
+    let own = joined.flags(&flags.data_dir)?;
+    let server =
+        joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
+    ranges::refuse_overlap(ranges::of(&own), &ranges::networks(&own)?, server.map(|server| server.ip()))?;
+    ranges::refuse_second_overlap(&own)?;
+    // What an attempt has left that did not come to its end, maybe with another cluster.
+    json_file::remove(&config(&joined, &flags.data_dir).dir)?;
+    Ok(joined)
+}
+
+/// The same node again, where its cluster is now: an address that is typed may be newer than what is known.
+pub(super) async fn again(joined: Joined, flags: &JoinFlags) -> Result<Joined, Failure> {
+    let mut joined = joined.again(flags)?;
+    let typed = flags.address.as_deref().map(url).transpose()?;
+    let Some(typed) = typed.filter(|typed| *typed != joined.server) else { return Ok(joined) };
+    match known(&typed, &joined.ca).await {
+        Ok(info) => joined.server = info.server,
+        // What is typed may be of the first time, as in a unit of systemd.
+        Err(error) => tracing::warn!("{}; continuing with {}", reach::explained(&*error), joined.server),
+    }
+    Ok(joined)
+}
+
+/// What a server says whose CA is known.
+async fn known(server: &str, ca: &str) -> Result<ClusterInfo, Failure> {
+    let config = client::config(Joined::kubeconfig((server, ca), &json!({}))?).await?;
+    Ok(ClusterInfo::read(&ask(server, config).await?)?)
+}
+
+/// What the cluster says of itself today, or has said before if it does not answer.
+pub(super) async fn settings(joined: &Joined, node: &Client) -> Settings {
+    let said = tokio::time::timeout(TIMEOUT, Settings::fetch(node)).await;
+    said.ok().and_then(Result::ok).unwrap_or_else(|| joined.settings.clone())
+}
+
+/// The node's certificate: the one that it has, or one for its token.
+pub(super) async fn identity(
+    joined: &Joined,
+    flags: &JoinFlags,
+    servers: &Servers,
+) -> Result<ClientIdentity, Failure> {
+    let (config, own) = (config(joined, &flags.data_dir), flags.data_dir.join("kubelet.kubeconfig"));
+    let file = config.client_file();
+    let user = json!({"client-certificate": file, "client-key": file});
+    let kubeconfig = serde_json::to_string_pretty(&Joined::kubeconfig((&joined.server, &joined.ca), &user)?)?;
+    kubeconfig::replace(&own, &kubeconfig).map_err(|error| format!("{}: {error}", own.display()))?;
+    let bootstrap = match &flags.token {
+        Some(token) => Some(bootstrap(&joined.server, &joined.ca, token)?),
+        None => None,
+    };
+    let servers = servers.clone();
+    let connect = move |config| Ok(servers.client(config));
+    node_identity::obtain_with(&own, bootstrap, &config, connect).await.map_err(|error| {
+        let why = reach::explained(&*error);
+        format!(
+            "node {} failed to get a client certificate from {}: {why}. {ADVICE}",
+            joined.node_name, joined.server
+        )
+        .into()
+    })
+}
+
+/// Whose certificates are where.
+pub(super) fn config(joined: &Joined, dir: &Path) -> IdentityConfig {
+    let mut config = IdentityConfig::new(&joined.node_name, dir.join("kubelet/pki"));
+    config.ips = joined.flags(dir).map(|flags| flags.node_ips()).unwrap_or_default();
+    config.seed = joined.node_name.bytes().fold(0, |seed, byte| seed * 31 % (1 << 40) + u64::from(byte));
+    config
+}
+
+/// The API server at an address as people write it.
+fn url(address: &str) -> Result<String, Failure> {
+    let host = address.trim_start_matches("https://").trim_end_matches('/');
+    let uri = format!("https://{host}").parse::<http::Uri>().ok().filter(|uri| uri.path() == "/");
+    let uri = uri.filter(|uri| uri.host().is_some_and(|host| !host.is_empty()));
+    // A port that is none is not read as one.
+    let is_whole =
+        |uri: &http::Uri| uri.port_u16().is_some() || uri.authority().map(|all| all.as_str()) == uri.host();
+    let uri = uri.filter(is_whole);
+    let uri = uri.ok_or_else(|| format!("{address:?} is not a valid address, such as 192.0.2.1:6443"))?;
+    let port = uri.port_u16().unwrap_or(6443);
+    Ok(format!("https://{}:{port}", uri.host().unwrap_or_default()))
+}
+
+/// The API server takes no node of another name, which is better said before there is a certificate for it.
+fn check_name(name: &str) -> Result<(), Failure> {
+    let is_end = |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
+    let is_part = |part: &str| {
+        let bytes = part.as_bytes();
+        is_end(bytes.first()) && is_end(bytes.last()) && bytes.iter().all(|b| *b == b'-' || is_end(Some(b)))
+    };
+    if name.len() <= 253 && name.split('.').all(is_part) {
+        return Ok(());
+    }
+    Err(format!("{name:?} is not a valid node name (lowercase letters, digits, - and dots): set --node-name")
+        .into())
+}
+
+/// Reads what the server publishes for everybody.
+async fn ask(server: &str, config: Config) -> Result<BTreeMap<String, String>, Failure> {
+    let answer = tokio::time::timeout(TIMEOUT, published(server, config)).await;
+    answer.map_err(|_| format!("no answer from {server} within {} s. {FIREWALL}", TIMEOUT.as_secs()))?
+}
+
+async fn published(server: &str, config: Config) -> Result<BTreeMap<String, String>, Failure> {
+    let asked = reach::client(config)?.send(Request::get(INFO).body(Body::empty())?).await;
+    let answer = asked.map_err(|error| format!("{}. {FIREWALL}", reach::explained(&error)))?;
+    if answer.status() != StatusCode::OK {
+        return Err(
+            format!("{server} does not publish the cluster-info ConfigMap ({})", answer.status()).into()
+        );
+    }
+    let body = Limited::new(answer.into_body(), MAX_INFO_BYTES).collect().await?.to_bytes();
+    let map: Value = serde_json::from_slice(&body).map_err(|_| format!("{server} is not an API server"))?;
+    Ok(serde_json::from_value(map["data"].clone()).unwrap_or_default())
+}
+
+fn distrust(server: &str, why: &DiscoveryError) -> Failure {
+    let advice = match why {
+        DiscoveryError::WrongAuthority { .. } => {
+            "Either the CA hash belongs to another cluster, or the connection is being intercepted"
+        }
+        _ => ADVICE,
+    };
+    format!("{server}: {why}. {advice}").into()
+}
+
+fn bootstrap(server: &str, ca: &str, token: &BootstrapToken) -> Result<kube::config::Kubeconfig, Failure> {
+    let token = format!("{}.{}", token.id(), token.secret());
+    Joined::kubeconfig((server, ca), &json!({"token": token}))
+}
+
+pub(super) async fn bootstrap_client(
+    server: &str,
+    ca: &str,
+    token: &BootstrapToken,
+) -> Result<Client, Failure> {
+    Ok(reach::client(client::config(bootstrap(server, ca, token)?).await?)?)
+}
+
+fn told(server: &str, error: Failure) -> Failure {
+    format!("token discovery at {server} failed: {}. {ADVICE}", reach::explained(&*error)).into()
+}
+
+/// A second machine of the same name would take the first one's pods.
+async fn refuse_taken(bootstrap_client: &Client, name: &str, server: &str) -> Result<(), Failure> {
+    let known = objects::all::<Node>(bootstrap_client).get_opt(name).await;
+    if known.map_err(|error| told(server, error.into()))?.is_none() {
+        return Ok(());
+    }
+    Err(format!(
+        "{server} has a node {name} already: choose another name with --node-name, or `kubectl delete node {name}` if that machine is gone"
+    )
+    .into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_those_that_nodes_may_have() {
+        for good in ["two", "2", "two.example.org", "ip-192-0-2-1"] {
+            check_name(good).unwrap();
+        }
+        for wrong in ["", "Two", "my_node", "-two", "two-", "a..b", &"a".repeat(254)] {
+            assert!(check_name(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn addresses_are_read_as_people_write_them() {
+        for (typed, expected) in [
+            ("192.0.2.1", "https://192.0.2.1:6443"),
+            ("192.0.2.1:7443", "https://192.0.2.1:7443"),
+            ("https://first.example:443/", "https://first.example:443"),
+            ("[2001:db8::1]:6443", "https://[2001:db8::1]:6443"),
+        ] {
+            assert_eq!(url(typed).unwrap(), expected);
+        }
+        for wrong in ["", ":6443", "a b", "192.0.2.1/api", "a:99999"] {
+            assert!(url(wrong).is_err(), "{wrong}");
+        }
+    }
+}

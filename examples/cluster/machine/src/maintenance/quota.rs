@@ -1,0 +1,86 @@
+//! Lets a store at its quota recover by itself.
+//!
+//! A full store refuses new objects, and takes heartbeats and deletions from a reserve. This compacts its history early, so that
+//! deleted objects free their space at once and the reserve lasts, and disarms the alarm when there is space again.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::etcdctl::number;
+use serde_json::{Value, json};
+
+use super::store;
+
+pub(crate) const DEFAULT_BYTES: u64 = 8 << 30;
+pub(crate) const RESERVE_BYTES: u64 = 64 << 20;
+/// The objects that the control plane creates in order to run: a controller's service account at its first request, mirror pods, and leases.
+/// Keys have this API server's layout, or a stock one's after a takeover.
+pub(crate) const RESERVE_PREFIXES: [&str; 7] = [
+    "/registry/masterleases/",
+    "/registry/core/serviceaccounts/kube-system/",
+    "/registry/core/pods/kube-system/",
+    "/registry/coordination.k8s.io/leases/kube-system/",
+    "/registry/serviceaccounts/kube-system/",
+    "/registry/pods/kube-system/",
+    "/registry/leases/kube-system/",
+];
+/// The default objects alone take about a megabyte.
+const MIN_BYTES: u64 = 4 << 20;
+const PERIOD: Duration = Duration::from_secs(2);
+
+/// Parses `--store-quota`.
+pub(crate) fn parse(text: &str) -> Result<u64, &'static str> {
+    let bytes =
+        text.parse::<kube_api::quantity::Quantity>().ok().and_then(|size| u64::try_from(size.value()).ok());
+    bytes.filter(|bytes| *bytes >= MIN_BYTES).ok_or("expected a size of at least 4Mi, such as 512Mi or 16Gi")
+}
+
+/// Does not return.
+pub(crate) async fn run(dir: PathBuf) {
+    let (mut previous, mut full_for) = (Value::Null, 0_u32);
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        // A store that does not answer is reported by those who need it.
+        let Ok(status) = store::call(&dir, "maintenance/status", json!({})).await else { continue };
+        let (used, quota) = (number(&status["dbSizeInUse"]), number(&status["dbSizeQuota"]));
+        let is_near_quota = is_near_quota(used, quota);
+        if let Err(error) = compact_and_disarm(&dir, &status, &previous, is_near_quota).await {
+            tracing::debug!(%error, "failed to free space in the store");
+        }
+        full_for = if is_near_quota { full_for.saturating_add(1) } else { 0 };
+        // Warn only after compaction has had time to free space.
+        if full_for == 3 {
+            tracing::warn!(
+                "the store uses {used} of its {quota} bytes, and refuses new objects when it is full: delete some, or raise --store-quota"
+            );
+        }
+        previous = status;
+    }
+}
+
+fn is_near_quota(used: u64, quota: u64) -> bool {
+    quota > 0 && used >= quota - RESERVE_BYTES.min(quota / 10)
+}
+
+/// Keeps one period of history, for watchers that lag a little.
+async fn compact_and_disarm(
+    dir: &Path,
+    status: &Value,
+    previous: &Value,
+    is_near_quota: bool,
+) -> Result<(), Failure> {
+    let has_alarm = status["errors"].to_string().contains("NOSPACE");
+    if (is_near_quota || has_alarm) && !previous.is_null() {
+        store::compact(dir, &previous["header"]["revision"]).await?;
+    }
+    if has_alarm && !is_near_quota {
+        let raised =
+            store::call(dir, "maintenance/alarm", json!({"action": "GET", "alarm": "NOSPACE"})).await?;
+        for alarm in raised["alarms"].as_array().into_iter().flatten() {
+            let request = json!({"action": "DEACTIVATE", "alarm": "NOSPACE", "memberID": alarm["memberID"]});
+            store::call(dir, "maintenance/alarm", request).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! What a machine does for a cluster without a cloud, which a stock control plane does not know. Of several machines, each makes its own
+//! volumes, and the one with a lease does the rest.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Node;
+use kube::api::{Patch, PatchParams};
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::reach;
+use kube_ctrl::ControllerManager;
+use kube_ctrl_informer::leader;
+use kube_ctrl_informer::leader::Candidate;
+use kube_node::identity::ClusterInfo;
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use crate::control_plane::{ControlPlane, is_ready_in_time, until};
+use crate::ha::{LABEL, Membership};
+use crate::server::Server;
+use crate::{Flags, Parts, control_plane, join, metrics};
+
+const LEASE: &str = "cluster";
+const RETRY: Duration = Duration::from_secs(2);
+
+pub(super) async fn start(
+    flags: &Flags,
+    membership: Option<&Membership>,
+    control_plane: &ControlPlane,
+    parts: &mut Parts,
+) -> Result<(), Failure> {
+    let api = control_plane.api.clone();
+    control_plane::make_classes(flags, &mut control_plane.built_in(parts)).await;
+    let volumes = control_plane::with_volumes(flags, manager(&api));
+    let ready = volumes.ready();
+    parts.spawn("volumes", volumes.run(parts.shutdown.clone()));
+    let info = ClusterInfo::new(flags.server(), control_plane.pki.ca_pem());
+    let duties = ClusterControllers { api, info, flags: flags.clone() };
+    if let Some(membership) = membership {
+        let node = membership.node.clone();
+        control_plane
+            .built_in(parts)
+            .keep("the node's control plane label", move |admin| label(admin, node.clone()))
+            .await;
+    }
+    parts.spawn("controllers of the machine", duties.run(membership.cloned(), parts.shutdown.clone()));
+    is_ready_in_time("the volume provisioner", until(ready)).await.map(drop)
+}
+
+async fn label(admin: Client, node: String) -> Result<(), Failure> {
+    let nodes = objects::all::<Node>(&admin);
+    if !nodes.get_metadata(&node).await?.labels().contains_key(LABEL) {
+        let label = Patch::Merge(json!({"metadata": {"labels": {LABEL: ""}}}));
+        nodes.patch(&node, &PatchParams::default(), &label).await?;
+    }
+    Ok(())
+}
+
+/// One without any of upstream's controllers.
+fn manager(api: &Server) -> ControllerManager {
+    let config = kube_ctrl::Config { controllers: Vec::new(), ..kube_ctrl::Config::default() };
+    ControllerManager::new(api.client("system:kube-controller-manager", &[]), config)
+        .acting_as(api.accounts())
+}
+
+/// What one machine does for all.
+struct ClusterControllers {
+    api: Server,
+    info: ClusterInfo,
+    flags: Flags,
+}
+
+impl ClusterControllers {
+    async fn run(self, membership: Option<Membership>, shutdown: CancellationToken) -> Result<(), Failure> {
+        let Some(membership) = membership else { return self.work(shutdown).await };
+        let mut worked = Ok(());
+        while worked.is_ok() && !shutdown.is_cancelled() {
+            let (this, worked) = (&self, &mut worked);
+            let lead = move |until| async move { *worked = this.lead(until).await };
+            leader::run(
+                self.api.admin_without_retries(),
+                Candidate::new(LEASE, &membership.node),
+                shutdown.clone(),
+                lead,
+            )
+            .await?;
+        }
+        worked
+    }
+
+    /// Newcomers are sent to the machine that leads, since that one is known to run.
+    async fn lead(&self, until: CancellationToken) -> Result<(), Failure> {
+        let admin = self.api.admin();
+        let told = until.run_until_cancelled(written(|| join::announce(&admin, &self.info)));
+        tokio::join!(told, self.work(until.clone())).1
+    }
+
+    async fn work(&self, until: CancellationToken) -> Result<(), Failure> {
+        let admin = self.api.admin();
+        let told = written(|| metrics::withdraw(&admin));
+        let controllers = control_plane::with_addresses(&self.flags, manager(&self.api));
+        Ok(tokio::join!(until.run_until_cancelled(told), controllers.run(until.clone())).1?)
+    }
+}
+
+async fn written<F: Future<Output = Result<(), Failure>>>(write: impl Fn() -> F) {
+    while let Err(error) = write().await {
+        tracing::warn!(
+            "failed to publish this machine's cluster configuration: {}",
+            reach::explained(&*error)
+        );
+        tokio::time::sleep(RETRY).await;
+    }
+}

@@ -1,0 +1,144 @@
+//! The folder of manifests: which are there, and what happens to them when a cluster changes its way.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::host;
+use kube_cluster_programs::node_role::open_embedded;
+use kube_node::runtime::embedded::EmbeddedRuntime;
+use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
+
+use super::super::Flags;
+use super::manifests::{PROGRAM, Plan, updated};
+use super::revision;
+
+/// How long a role may take to end.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// Puts a manifest of these roles into the folder. One that was there, or was put aside, stays as somebody has edited it.
+pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<(), Failure> {
+    fs::create_dir_all(folder)?;
+    for &role in roles {
+        let (path, aside) = (folder.join(format!("{role}.yaml")), folder.join(format!("{role}.yaml.old")));
+        if !path.exists() && aside.exists() {
+            fs::rename(&aside, &path)?;
+        }
+        let known = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            text => Some(text.map_err(|error| format!("{}: {error}", path.display()))?),
+        };
+        let text = match &known {
+            // Of the time when the store was alone.
+            Some(text)
+                if role == "etcd" && plan.membership.is_some() && !text.contains("--listen-peer-urls") =>
+            {
+                fs::write(folder.join("etcd-alone.yaml.old"), text)?;
+                plan.manifest(role)?
+            }
+            Some(text) => text.clone(),
+            None => plan.manifest(role)?,
+        };
+        let mut text = updated(&text, &revision::of(plan.data_dir, role, plan.program));
+        if plan.membership.is_some_and(|membership| membership.votes) {
+            // Or a member that lost its data would found a second cluster.
+            text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
+        }
+        let text = crate::options::patch_manifest(text, role, &plan.options)?;
+        if known.as_ref() != Some(&text) {
+            put(folder, role, &text)?;
+        }
+    }
+    Ok(())
+}
+
+/// The kubelet never sees half of a manifest.
+pub(super) fn put(folder: &Path, role: &str, text: &str) -> Result<(), Failure> {
+    let fresh = folder.join(format!(".{role}.yaml"));
+    fs::write(&fresh, text)?;
+    fs::File::open(&fresh)?.sync_all()?;
+    Ok(fs::rename(&fresh, folder.join(format!("{role}.yaml")))?)
+}
+
+/// Ends those of these roles that still run as static pods of an earlier start, and puts their manifests aside. Whether there were any.
+pub(crate) async fn stop(flags: &Flags, which: &[&str]) -> Result<bool, Failure> {
+    let folder = flags.manifests();
+    let mut roles = Vec::new();
+    for role in which.iter().rev() {
+        let path = folder.join(format!("{role}.yaml"));
+        if path.exists() {
+            fs::rename(&path, folder.join(format!("{role}.yaml.old")))?;
+            roles.push(role);
+        }
+    }
+    if roles.is_empty() || !host::is_root() {
+        return Ok(!roles.is_empty());
+    }
+    let runtime = open_embedded(&flags.data_dir, &[flags.cluster_cidr]).await?;
+    for role in roles {
+        end(&runtime, role).await?;
+    }
+    Ok(true)
+}
+
+/// Ends the pod of this role in `kube-system`, if there is one, under whatever name the node had.
+async fn end(runtime: &EmbeddedRuntime, role: &str) -> Result<(), Failure> {
+    for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
+        let is_ours = sandbox.pod.name == format!("{role}-{}", host::host_name())
+            || (sandbox.pod.name.starts_with(role) && sandbox.annotations.contains_key(PROGRAM));
+        if sandbox.pod.namespace != "kube-system" || !is_ours {
+            continue;
+        }
+        let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
+        for container in runtime.containers(&filter).await? {
+            runtime.stop_container(&container.id, GRACE, None).await?;
+        }
+        runtime.stop_sandbox(&sandbox.id).await?;
+        runtime.remove_sandbox(&sandbox.id).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::ROLES;
+    use super::super::manifests::tests::plan;
+    use super::*;
+    use crate::ha::Membership;
+
+    #[test]
+    fn a_store_that_was_alone_gets_the_manifest_of_a_member() {
+        let (folder, membership) = (tempfile::tempdir().expect("a folder"), Membership::example());
+        let text = |name: &str| fs::read_to_string(folder.path().join(name)).expect(name);
+        write(folder.path(), &plan("a"), &ROLES).expect("written");
+        let alone = text("etcd.yaml");
+        for _ in 0..2 {
+            write(folder.path(), &Plan { membership: Some(&membership), ..plan("a") }, &ROLES)
+                .expect("written");
+        }
+        assert!(text("etcd.yaml").contains("--initial-cluster=one=https://192.0.2.1:2380"));
+        assert_eq!(text("etcd-alone.yaml.old"), alone);
+        assert!(text("etcd.yaml").contains("--initial-cluster-state=new"));
+        let mut membership = membership;
+        membership.votes = true;
+        write(folder.path(), &Plan { membership: Some(&membership), ..plan("a") }, &ROLES).expect("written");
+        assert!(text("etcd.yaml").contains("--initial-cluster-state=existing"));
+    }
+
+    #[test]
+    fn edited_manifests_stay_and_come_back() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let at = |name: &str| folder.path().join(name);
+        let text = |name: &str| fs::read_to_string(at(name)).expect(name);
+        write(folder.path(), &plan("a"), &ROLES).expect("written");
+        let (scheduler, edited) = (text("kube-scheduler.yaml"), text("etcd.yaml") + "# mine\n");
+        fs::write(at("etcd.yaml.old"), &edited).expect("put aside");
+        fs::remove_file(at("etcd.yaml")).expect("gone");
+        write(folder.path(), &plan("b"), &ROLES).expect("written");
+        assert_eq!(text("etcd.yaml"), edited.replace("program: a", "program: b"));
+        assert_eq!(text("kube-scheduler.yaml"), scheduler.replace("program: a", "program: b"));
+        assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), ROLES.len());
+    }
+}

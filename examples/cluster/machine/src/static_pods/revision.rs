@@ -1,0 +1,67 @@
+//! Static pods are replaced when the program changes, or a file that they read only at their start.
+
+use std::path::Path;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::{Failure, objects};
+use tokio::time::{sleep, timeout};
+
+use super::manifest_dir::put;
+use super::manifests::{PROGRAM, ROLES, updated};
+use crate::Flags;
+use crate::maintenance::keys::short;
+
+/// Those files by role, below the data directory.
+const INPUTS: [(&str, &[&str]); 3] = [
+    ("kube-apiserver", &["pki/ca.crt", "pki/sa.key"]),
+    ("kube-controller-manager", &["pki/ca.crt", "controller-manager.kubeconfig"]),
+    ("kube-scheduler", &["scheduler.kubeconfig"]),
+];
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The annotation of a role: `PROGRAM`, or `PROGRAM.DIGEST`.
+pub(super) fn of(data_dir: &Path, role: &str, program: &str) -> String {
+    let files = INPUTS.iter().filter(|(reader, _)| *reader == role).flat_map(|(_, files)| *files);
+    let bytes: Vec<u8> =
+        files.flat_map(|file| std::fs::read(data_dir.join(file)).unwrap_or_default()).collect();
+    if bytes.is_empty() { program.to_owned() } else { format!("{program}.{}", short(&bytes)) }
+}
+
+/// The text of a role's manifest and its annotation, if it has both.
+fn read(flags: &Flags, role: &str) -> Option<(String, String)> {
+    let text = std::fs::read_to_string(flags.manifests().join(format!("{role}.yaml"))).ok()?;
+    let revision = text.split_once(&format!("{PROGRAM}: "))?.1.lines().next()?.trim().to_owned();
+    Some((text, revision))
+}
+
+/// Has the kubelet replace the pods whose files have changed.
+pub(crate) fn refresh(flags: &Flags) -> Result<(), Failure> {
+    for (role, (text, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(flags, role)?))) {
+        let wanted = of(&flags.data_dir, role, revision.split('.').next().unwrap_or_default());
+        if wanted != revision {
+            put(&flags.manifests(), role, &updated(&text, &wanted))?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the pods that run are those of the manifests, and are ready: only then may the next machine be upgraded.
+pub(super) async fn rolled_out(flags: &Flags, admin: &Client, node: &str) {
+    let pods = objects::namespaced::<Pod>(admin, "kube-system");
+    for (role, (_, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(flags, role)?))) {
+        let (name, pods) = (format!("{role}-{node}"), &pods);
+        let ready = async {
+            while !pods.get(&name).await.is_ok_and(|pod| {
+                pod.annotations().get(PROGRAM) == Some(&revision)
+                    && pod.data["status"]["containerStatuses"][0]["ready"] == true
+            }) {
+                sleep(Duration::from_millis(200)).await;
+            }
+        };
+        if timeout(TIMEOUT, ready).await.is_err() {
+            return tracing::warn!(pod = name, "the static pod is not ready");
+        }
+    }
+}

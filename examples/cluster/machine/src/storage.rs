@@ -1,0 +1,120 @@
+//! Local volumes on every node: their StorageClasses and provisioners.
+//!
+//! A machine of the control plane provisions its own. Those of workers are made through their kubelets, by whoever leads.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use k8s_openapi::api::storage::v1::{CSIDriver, StorageClass};
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::volumes::LocalFolders;
+use kube_cluster_compose::{Failure, objects, rbac, volumes};
+use kube_cluster_programs::host;
+use kube_ctrl::ControllerManager;
+use kube_ctrl::localpath::{DRIVER, Folders, LocalPathProvisioner, MemoryFolders, PROVISIONER, Provision};
+use kube_node::{LocalVolumes, VolumeFolders};
+use serde_json::json;
+
+use super::{Flags, Runtime};
+
+/// How long a kubelet may take to create or delete a volume.
+const TIMEOUT: Duration = Duration::from_secs(150);
+
+fn folders(flags: &Flags) -> VolumeFolders {
+    VolumeFolders::new(flags.data_dir.join("volumes"))
+}
+
+/// This machine's volumes.
+pub(super) fn local(flags: &Flags) -> LocalVolumes {
+    LocalVolumes::new(folders(flags))
+}
+
+/// Creates the StorageClasses `local-path` and `local-sized`, and the CSIDriver of the second.
+pub(super) async fn make_classes(admin: &Client) -> Result<(), Failure> {
+    let classes = objects::all::<StorageClass>(admin);
+    let known = classes.list(&ListParams::default()).await?.items;
+    objects::ensure(&classes, volumes::class(!objects::has_default(&known, volumes::DEFAULT))).await?;
+    let ours = known.iter().filter(|class| class.data["provisioner"] == PROVISIONER);
+    // Those of earlier versions name no nodes.
+    for class in ours.filter(|class| class.data["allowedTopologies"].is_null()) {
+        let patch = Patch::Merge(json!({"allowedTopologies": volumes::topologies()}));
+        classes.patch(&class.name_any(), &PatchParams::default(), &patch).await?;
+    }
+    let driver = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
+        "spec": {"attachRequired": false, "fsGroupPolicy": "File"}});
+    objects::ensure(&objects::all::<CSIDriver>(admin), driver).await?;
+    let mut sized = volumes::class(false);
+    (sized["metadata"], sized["parameters"]) = (json!({"name": "local-sized"}), json!({"sized": "true"}));
+    objects::ensure(&classes, sized).await
+}
+
+/// Adds the provisioners of this machine's nodes.
+pub(super) fn with_own(flags: &Flags, manager: ControllerManager) -> ControllerManager {
+    let simulated: Arc<dyn Folders> = Arc::new(MemoryFolders::default());
+    let folders: Arc<dyn Folders> = match flags.runtime() {
+        Runtime::Fake => simulated.clone(),
+        _ => Arc::new(LocalFolders(folders(flags))),
+    };
+    let others: Vec<String> = (0..flags.nodes).map(|n| format!("fake-{n}")).collect();
+    manager
+        .with_account(rbac::PROVISIONER, move |informers| {
+            LocalPathProvisioner::new(informers, [host::host_name()], folders)
+        })
+        .with_account(rbac::PROVISIONER, move |informers| {
+            LocalPathProvisioner::new(informers, others, simulated)
+        })
+}
+
+/// Adds the provisioner of all workers.
+pub(super) fn with_workers(manager: ControllerManager) -> ControllerManager {
+    manager.with_account(rbac::PROVISIONER, |informers| {
+        LocalPathProvisioner::new(informers, [], Arc::new(Kubelets(informers.client())))
+            .with_labelled_nodes(volumes::WORKER)
+    })
+}
+
+/// The volumes of other nodes, reached through `nodes/proxy`.
+struct Kubelets(Client);
+
+impl std::fmt::Debug for Kubelets {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Kubelets")
+    }
+}
+
+impl Kubelets {
+    async fn call(&self, method: &str, node: &str, volume: &str) -> Result<String, String> {
+        let request = http::Request::builder()
+            .method(method)
+            .uri(format!("/api/v1/nodes/{node}/proxy/volumes/{volume}"));
+        let call = self.0.request_text(request.body(Vec::new()).map_err(|error| error.to_string())?);
+        match tokio::time::timeout(TIMEOUT, call).await {
+            Ok(Err(kube::Error::Api(status))) => Err(format!("node {node}: {}", status.message.trim())),
+            Ok(answer) => answer.map_err(|error| format!("node {node}: {error}")),
+            Err(_) => Err(format!("the kubelet of node {node} does not answer")),
+        }
+    }
+}
+
+#[async_trait]
+impl Folders for Kubelets {
+    async fn make(&self, volume: &str) -> Result<String, String> {
+        Err(format!("volume {volume} names no node"))
+    }
+
+    async fn remove(&self, volume: &str) -> Result<(), String> {
+        self.make(volume).await.map(drop)
+    }
+
+    async fn provision(&self, request: &Provision) -> Result<String, String> {
+        let Provision { volume, node, bytes, block, fs_type, .. } = request;
+        let query = format!("bytes={}&block={block}&fsType={fs_type}", bytes.unwrap_or(0));
+        self.call("PUT", node, &format!("{volume}?{query}")).await
+    }
+
+    async fn remove_from(&self, node: &str, volume: &str) -> Result<(), String> {
+        self.call("DELETE", node, volume).await.map(drop)
+    }
+}

@@ -1,0 +1,86 @@
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use k8s_openapi::api::core::v1::{Node, Pod, Service};
+use kube::api::{DynamicObject, ListParams, ObjectList};
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::host;
+
+use super::{Flags, Runtime, Store};
+
+/// How many names of many are shown.
+const SHOWN: u8 = 8;
+
+/// The first line: what is about to run.
+pub(super) fn greeting(flags: &Flags) -> String {
+    let how = match (host::is_root(), flags.runtime()) {
+        (false, Runtime::Fake) => {
+            "not root: containers are simulated and Services are served from user space"
+        }
+        (_, Runtime::Fake) => "containers are simulated",
+        (_, Runtime::Embedded) => "containers run in the embedded runtime",
+        (_, Runtime::Cri(_)) => "containers run in a CRI runtime",
+    };
+    let place = if flags.static_pods { "as static pods" } else { "in one process" };
+    format!("Kubernetes {place}, state in {}; {how}", flags.data_dir.display())
+}
+
+/// What runs, and what to try next.
+pub(super) async fn summary(flags: &Flags, client: &Client) -> Result<String, Failure> {
+    let first = ListParams::default().limit(SHOWN.into());
+    let nodes = objects::all::<Node>(client).list(&first).await?;
+    let pods = objects::all::<Pod>(client).list(&first).await?;
+    let services = objects::namespaced::<Service>(client, "default").list(&first).await?.items;
+    let mut text = String::from("\n");
+    let _ = writeln!(text, "  version   {}", client.apiserver_version().await?.git_version);
+    let _ = writeln!(text, "  nodes     {}", page(&nodes));
+    let _ = writeln!(text, "  pods      {}", page(&pods));
+    for service in &services {
+        let spec = &service.data["spec"];
+        let ports = spec["ports"].as_array().into_iter().flatten();
+        let ports: Vec<_> = ports.map(|port| port["port"].to_string()).collect();
+        let address = spec["clusterIP"].as_str().unwrap_or_default();
+        let _ = writeln!(text, "  service   {} at {address}, port {}", service.name_any(), ports.join(", "));
+    }
+    let image = match flags.runtime() {
+        Runtime::Cri(_) => "IMAGE",
+        Runtime::Embedded | Runtime::Fake => kube_cluster_programs::demo_image::NAME,
+    };
+    let _ = write!(
+        text,
+        "\n  export KUBECONFIG={}\n  kubectl get nodes -o wide\n  kubectl get pods -A\n  kubectl create deployment web --image={image} --replicas=3\n\n  Ctrl-C stops the cluster{}",
+        flags.kubeconfig().display(),
+        what_stays(flags),
+    );
+    Ok(text)
+}
+
+/// What outlives the cluster's end, as the rest of a sentence.
+pub(super) fn what_stays(flags: &Flags) -> &'static str {
+    match (flags.runtime(), &flags.store) {
+        (Runtime::Fake, Store::Memory) => ", and everything is gone.",
+        (Runtime::Fake, _) => "; the next start with the same --data-dir resumes from here.",
+        (_, Store::Memory) => "; its containers run until the next start, which knows nothing of them.",
+        _ => "; its containers keep running, and the next start with the same --data-dir adopts them.",
+    }
+}
+
+/// Names, separated by commas; the first few of many.
+pub(super) fn list(names: &BTreeSet<String>) -> String {
+    some(names, 0)
+}
+
+fn page(page: &ObjectList<DynamicObject>) -> String {
+    let more = page.metadata.remaining_item_count.and_then(|more| more.try_into().ok());
+    some(&page.iter().map(ResourceExt::name_any).collect(), more.unwrap_or(0))
+}
+
+fn some(names: &BTreeSet<String>, more: usize) -> String {
+    let shown: Vec<_> = names.iter().take(SHOWN.into()).map(String::as_str).collect();
+    match names.len() + more {
+        0 => "none".into(),
+        n if n > shown.len() => format!("{}, … ({n})", shown.join(", ")),
+        _ => shown.join(", "),
+    }
+}

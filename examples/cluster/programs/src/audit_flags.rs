@@ -1,0 +1,196 @@
+//! Upstream's flags about audit.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use jiff::SignedDuration;
+use kube_api::audit::{
+    AuditSink, Delivery, DeliveryMode, LogConfig, LogFormat, Policy, Throttle, Truncation, WebhookConfig,
+    log, webhook,
+};
+use kube_cluster_compose::Failure;
+
+/// Which requests are told about, and to whom.
+pub type Told = (Policy, Arc<dyn AuditSink>);
+
+/// Who did what, and where that is written.
+#[derive(Debug, Args)]
+pub struct AuditFlags {
+    /// The audit policy, a Policy of audit.k8s.io/v1. Without one nothing is audited.
+    #[arg(long, value_name = "FILE")]
+    audit_policy_file: Option<PathBuf>,
+    /// The file that events are written to; `-` is standard output.
+    #[arg(long, value_name = "FILE")]
+    audit_log_path: Option<PathBuf>,
+    /// Audit log format: json (one JSON event per line) or legacy (one short text line).
+    #[arg(long, default_value = "json", value_name = "FORMAT")]
+    audit_log_format: LogFormat,
+    /// Days to retain old audit log files; 0 for no limit.
+    #[arg(long, default_value_t = 0, value_name = "DAYS")]
+    audit_log_maxage: u32,
+    /// Number of old audit log files to retain; 0 for no limit.
+    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
+    audit_log_maxbackup: usize,
+    /// Size in megabytes at which the audit log is rotated; 0 for 100.
+    #[arg(long, default_value_t = 0, value_name = "MEGABYTES")]
+    audit_log_maxsize: u64,
+    /// Compress old log files.
+    #[arg(long)]
+    audit_log_compress: bool,
+    /// A kubeconfig of the server that events are sent to.
+    #[arg(long, value_name = "FILE")]
+    audit_webhook_config_file: Option<PathBuf>,
+    /// The backoff before the first retry of a failed request.
+    #[arg(
+        long,
+        alias = "audit-webhook-batch-initial-backoff",
+        default_value = "10s",
+        value_name = "DURATION"
+    )]
+    audit_webhook_initial_backoff: SignedDuration,
+    #[command(flatten)]
+    log: LogDelivery,
+    #[command(flatten)]
+    webhook: WebhookDelivery,
+}
+
+/// The flags that log and webhook both have; what is not given is as the library has it.
+macro_rules! delivery {
+    ($name:ident, $kind:literal) => {
+        #[derive(Debug, Args)]
+        struct $name {
+            /// Whether responses wait for their audit events to be sent: batch, blocking or blocking-strict.
+            #[arg(id = concat!("audit-", $kind, "-mode"), long = concat!("audit-", $kind, "-mode"), value_name = "MODE")]
+            mode: Option<DeliveryMode>,
+            /// The number of events buffered in batch mode.
+            #[arg(id = concat!("audit-", $kind, "-batch-buffer-size"), long = concat!("audit-", $kind, "-batch-buffer-size"), value_name = "NUMBER")]
+            buffer: Option<usize>,
+            /// The maximum number of events in a batch.
+            #[arg(id = concat!("audit-", $kind, "-batch-max-size"), long = concat!("audit-", $kind, "-batch-max-size"), value_name = "NUMBER")]
+            batch: Option<usize>,
+            /// How long a batch waits for more events.
+            #[arg(id = concat!("audit-", $kind, "-batch-max-wait"), long = concat!("audit-", $kind, "-batch-max-wait"), value_name = "DURATION")]
+            wait: Option<SignedDuration>,
+            /// Whether batches are throttled.
+            #[arg(id = concat!("audit-", $kind, "-batch-throttle-enable"), long = concat!("audit-", $kind, "-batch-throttle-enable"), value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            throttle: Option<bool>,
+            /// The maximum number of batches per second.
+            #[arg(id = concat!("audit-", $kind, "-batch-throttle-qps"), long = concat!("audit-", $kind, "-batch-throttle-qps"), value_name = "NUMBER")]
+            qps: Option<f64>,
+            /// The maximum burst of batches.
+            #[arg(id = concat!("audit-", $kind, "-batch-throttle-burst"), long = concat!("audit-", $kind, "-batch-throttle-burst"), value_name = "NUMBER")]
+            burst: Option<u32>,
+            /// Whether large events are truncated by dropping request and response bodies.
+            #[arg(id = concat!("audit-", $kind, "-truncate-enabled"), long = concat!("audit-", $kind, "-truncate-enabled"))]
+            truncate: bool,
+            /// The event size in bytes at which truncation starts.
+            #[arg(id = concat!("audit-", $kind, "-truncate-max-event-size"), long = concat!("audit-", $kind, "-truncate-max-event-size"), default_value_t = 102_400, value_name = "BYTES")]
+            event_bytes: usize,
+            /// The maximum batch size in bytes.
+            #[arg(id = concat!("audit-", $kind, "-truncate-max-batch-size"), long = concat!("audit-", $kind, "-truncate-max-batch-size"), default_value_t = 10_485_760, value_name = "BYTES")]
+            batch_bytes: usize,
+        }
+
+        impl $name {
+            fn apply(&self, delivery: &mut Delivery) {
+                delivery.mode = self.mode.unwrap_or(delivery.mode);
+                delivery.buffer_events = self.buffer.unwrap_or(delivery.buffer_events);
+                delivery.batch_events = self.batch.unwrap_or(delivery.batch_events);
+                delivery.batch_wait = self.wait.map_or(delivery.batch_wait, SignedDuration::unsigned_abs);
+                let Throttle { per_second, burst, .. } = delivery.throttle.unwrap_or(Throttle::new(10.0, 15));
+                let throttle = Throttle::new(self.qps.unwrap_or(per_second), self.burst.unwrap_or(burst));
+                delivery.throttle = self.throttle.unwrap_or(delivery.throttle.is_some()).then_some(throttle);
+                let truncation = Truncation::new(self.event_bytes, self.batch_bytes);
+                delivery.truncation = self.truncate.then_some(truncation);
+            }
+        }
+    };
+}
+
+delivery!(LogDelivery, "log");
+delivery!(WebhookDelivery, "webhook");
+
+impl AuditFlags {
+    /// What is told, and to whom; `None` without a policy or without anybody to tell. Must be called within a tokio runtime.
+    ///
+    /// # Errors
+    /// If a file cannot be read or written, or what it says makes no sense.
+    pub fn open(&self) -> Result<Option<Told>, Failure> {
+        let Some(path) = &self.audit_policy_file else { return Ok(None) };
+        let said =
+            |error: &dyn std::fmt::Display| format!("loading audit policy file: {}: {error}", path.display());
+        let text = std::fs::read_to_string(path).map_err(|error| said(&error))?;
+        let policy = Policy::from_yaml(&text).map_err(|error| said(&error))?;
+        let mut sinks: Vec<Arc<dyn AuditSink>> = Vec::new();
+        if let Some(path) = &self.audit_log_path {
+            sinks.push(log(self.log_config(path)).map_err(|error| format!("{}: {error}", path.display()))?);
+        }
+        if let Some(path) = &self.audit_webhook_config_file {
+            let mut config = WebhookConfig::new(path);
+            config.initial_backoff = self.audit_webhook_initial_backoff.unsigned_abs();
+            self.webhook.apply(&mut config.delivery);
+            sinks.push(webhook(&config)?);
+        }
+        Ok((!sinks.is_empty()).then(|| (policy, Arc::new(sinks) as Arc<dyn AuditSink>)))
+    }
+
+    fn log_config(&self, path: &std::path::Path) -> LogConfig {
+        let mut config = LogConfig::new(path);
+        config.format = self.audit_log_format;
+        config.max_age_days = self.audit_log_maxage;
+        config.max_backups = self.audit_log_maxbackup;
+        if self.audit_log_maxsize > 0 {
+            config.max_bytes = self.audit_log_maxsize.saturating_mul(1024 * 1024);
+        }
+        config.compress = self.audit_log_compress;
+        self.log.apply(&mut config.delivery);
+        config
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{CommandFactory, Parser};
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Command {
+        #[command(flatten)]
+        audit: AuditFlags,
+    }
+
+    #[tokio::test]
+    async fn flags_are_upstream_s() {
+        Command::command().debug_assert();
+        let dir = tempfile::tempdir().expect("a folder");
+        let (policy, log) = (dir.path().join("policy.yaml"), dir.path().join("audit.log"));
+        let text = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}";
+        std::fs::write(&policy, text).expect("written");
+        let paths = [
+            format!("--audit-policy-file={}", policy.display()),
+            format!("--audit-log-path={}", log.display()),
+        ];
+        let read = |more: &[&str]| {
+            let given = ["kube-apiserver"]
+                .into_iter()
+                .chain(paths.iter().map(String::as_str))
+                .chain(more.iter().copied());
+            Command::try_parse_from(given).map(|command| command.audit)
+        };
+        let flags =
+            read(&["--audit-log-mode=batch", "--audit-log-batch-max-size=7", "--audit-log-maxsize=5"])
+                .expect("flags");
+        let config = flags.log_config(&log);
+        assert_eq!(
+            (config.delivery.mode, config.delivery.batch_events, config.max_bytes),
+            (DeliveryMode::Batch, 7, 5 << 20)
+        );
+        assert!(flags.open().expect("it can be written").is_some() && log.exists());
+        let wrong =
+            read(&["--audit-log-mode=batch", "--audit-log-batch-buffer-size=0"]).expect("flags").open();
+        assert!(wrong.expect_err("no buffer").to_string().contains("buffer size"));
+        assert!(read(&["--audit-log-mode=later"]).is_err() && read(&["--audit-log-format=xml"]).is_err());
+    }
+}

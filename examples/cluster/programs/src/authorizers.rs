@@ -1,0 +1,145 @@
+//! Who decides what somebody may do: upstream's flags of the API server for that.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use jiff::SignedDuration;
+use kube_api::Builder;
+use kube_api::auth::{
+    AbacAuthorizer, AuthorizationFile, AuthorizationMode, AuthorizationStep, Authorizer, ReviewVersion,
+    WebhookAuthorizer, WebhookSettings,
+};
+use kube_cluster_compose::Failure;
+
+/// The flags `--authorization-…`.
+#[derive(Debug, Args)]
+pub struct DeciderFlags {
+    /// Authorizers, in order: Node, RBAC, ABAC, Webhook, AlwaysAllow, AlwaysDeny.
+    #[arg(long, default_value = "Node,RBAC", value_delimiter = ',', value_name = "MODES")]
+    authorization_mode: Vec<String>,
+    /// An AuthorizationConfiguration, instead of the other authorization flags. It is reloaded when it changes.
+    #[arg(long, conflicts_with_all = ["authorization_mode", "authorization_webhook_config_file", "authorization_policy_file"], value_name = "FILE")]
+    authorization_config: Option<PathBuf>,
+    /// The ABAC policy file, one Policy per line.
+    #[arg(long, value_name = "FILE")]
+    authorization_policy_file: Option<PathBuf>,
+    /// The kubeconfig of the authorization webhook.
+    #[arg(long, value_name = "FILE")]
+    authorization_webhook_config_file: Option<PathBuf>,
+    /// The SubjectAccessReview version sent to the webhook.
+    #[arg(long, default_value = "v1beta1", value_name = "VERSION")]
+    authorization_webhook_version: ReviewVersion,
+    /// How long the webhook's authorized responses are cached.
+    #[arg(long, default_value = "5m", value_name = "TIME")]
+    authorization_webhook_cache_authorized_ttl: SignedDuration,
+    /// How long the webhook's unauthorized responses are cached.
+    #[arg(long, default_value = "30s", value_name = "TIME")]
+    authorization_webhook_cache_unauthorized_ttl: SignedDuration,
+}
+
+impl DeciderFlags {
+    /// Lets a server ask those who decide; says who they are.
+    ///
+    /// # Errors
+    /// What is wrong with the flags or the files that they name.
+    pub fn apply(&self, builder: Builder) -> Result<(Builder, Vec<AuthorizationStep>), Failure> {
+        let Some(path) = &self.authorization_config else {
+            let steps = self.steps()?;
+            return Ok((builder.authorizers(steps.clone()), steps));
+        };
+        let file = AuthorizationFile::open(path)?;
+        let steps = file.authorizers.clone();
+        Ok((builder.authorization_file(file), steps))
+    }
+
+    /// Those whom the flags name, in their order.
+    fn steps(&self) -> Result<Vec<AuthorizationStep>, Failure> {
+        let modes = &self.authorization_mode;
+        if let Some((_, twice)) = modes.iter().enumerate().find(|(at, mode)| modes[..*at].contains(mode)) {
+            return Err(format!("authorization-mode {twice:?} is specified more than once").into());
+        }
+        if self.authorization_webhook_config_file.is_some() && !modes.iter().any(|mode| mode == "Webhook") {
+            return Err("cannot specify --authorization-webhook-config-file without mode Webhook".into());
+        }
+        if self.authorization_policy_file.is_some() && !modes.iter().any(|mode| mode == "ABAC") {
+            return Err("cannot specify --authorization-policy-file without mode ABAC".into());
+        }
+        let step = |mode: &String| match mode.as_str() {
+            "ABAC" => self.policy(),
+            "Webhook" => self.webhook(),
+            mode => Ok(mode.parse::<AuthorizationMode>()?.into()),
+        };
+        modes.iter().map(step).collect()
+    }
+
+    fn policy(&self) -> Result<AuthorizationStep, Failure> {
+        let path = self.authorization_policy_file.as_ref();
+        let path = path.ok_or("authorization-mode ABAC's authorization policy file not passed")?;
+        let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        let lines = std::fs::read_to_string(path).map_err(|error| named(&error))?;
+        let policy: Arc<dyn Authorizer> =
+            Arc::new(AbacAuthorizer::from_lines(&lines).map_err(|error| named(&error))?);
+        Ok(policy.into())
+    }
+
+    fn webhook(&self) -> Result<AuthorizationStep, Failure> {
+        let kubeconfig = self.authorization_webhook_config_file.as_ref();
+        let kubeconfig =
+            kubeconfig.ok_or("authorization-mode Webhook's authorization config file not passed")?;
+        let mut settings = WebhookSettings::default();
+        settings.version = self.authorization_webhook_version;
+        settings.authorized_time = self.authorization_webhook_cache_authorized_ttl.try_into()?;
+        settings.unauthorized_time = self.authorization_webhook_cache_unauthorized_ttl.try_into()?;
+        let webhook: Arc<dyn Authorizer> = Arc::new(WebhookAuthorizer::new(kubeconfig, settings)?);
+        Ok(webhook.into())
+    }
+}
+
+/// Whether one of them is this mode.
+pub fn has(steps: &[AuthorizationStep], wanted: AuthorizationMode) -> bool {
+    steps.iter().any(|step| matches!(step, AuthorizationStep::Mode(mode) if *mode == wanted))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use kube_api::ApiServer;
+    use kube_store::MemoryStore;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Only {
+        #[command(flatten)]
+        deciders: DeciderFlags,
+    }
+
+    fn steps(flags: &str) -> Result<String, String> {
+        let words = std::iter::once("x").chain(flags.split_whitespace());
+        let only = Only::try_parse_from(words).map_err(|error| error.to_string())?;
+        let builder = ApiServer::builder(Arc::new(MemoryStore::new()));
+        let applied = only.deciders.apply(builder).map_err(|error| error.to_string())?;
+        Ok(format!("{:?}", applied.1))
+    }
+
+    #[test]
+    fn modes_are_asked_in_their_order() {
+        assert_eq!(steps("").unwrap(), "[Mode(Node), Mode(Rbac)]");
+        assert_eq!(steps("--authorization-mode=RBAC,Node").unwrap(), "[Mode(Rbac), Mode(Node)]");
+        for (flags, reason) in [
+            ("--authorization-mode=RBAC,RBAC", "more than once"),
+            ("--authorization-mode=abac", "unknown authorization mode"),
+            ("--authorization-mode=ABAC", "policy file not passed"),
+            ("--authorization-policy-file=/no/such/file", "without mode ABAC"),
+            ("--authorization-mode=ABAC --authorization-policy-file=/no/such/file", "/no/such/file: No such"),
+            ("--authorization-mode=Webhook", "config file not passed"),
+            ("--authorization-webhook-config-file=/no/such/file", "without mode Webhook"),
+            ("--authorization-config=/no/such/file", "/no/such/file: No such file"),
+            ("--authorization-config=/no/such/file --authorization-mode=RBAC", "cannot be used with"),
+        ] {
+            let error = steps(flags).unwrap_err();
+            assert!(error.contains(reason), "{flags}: {error}");
+        }
+    }
+}

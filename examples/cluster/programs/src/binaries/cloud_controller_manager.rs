@@ -1,0 +1,59 @@
+//! The controllers of a cloud as a process of their own, against any Kubernetes API server.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use clap::{Parser, ValueEnum};
+use ipnet::IpNet;
+use kube_ctrl::cloud::{LocalBalancers, ServiceController};
+use kube_ctrl::{Config, ControllerManager};
+
+use crate::accounts::Accounts;
+use crate::{client, roles};
+
+/// Runs the cloud controllers. To use your own cloud provider, call `kube_ctrl::cloud::attach` instead.
+#[derive(Parser)]
+#[command(version)]
+struct Flags {
+    /// The kubeconfig to reach the API server with.
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: PathBuf,
+    /// The cloud provider.
+    #[arg(long, value_enum, default_value = "local")]
+    cloud_provider: Cloud,
+    /// The addresses that services of type LoadBalancer get. Other machines need a route to them.
+    #[arg(long, default_value = "10.112.0.0/24", value_name = "CIDR")]
+    load_balancer_cidr: IpNet,
+    /// Enable leader election, with the Lease kube-system/cloud-controller-manager.
+    #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
+    leader_elect: bool,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Cloud {
+    /// No cloud: load balancer addresses are served by kube-proxy.
+    Local,
+}
+
+/// Runs the program.
+pub fn main() -> ExitCode {
+    let flags = Flags::parse();
+    roles::main(|shutdown| async move {
+        let client = client::from_kubeconfig(&flags.kubeconfig).await?;
+        let config = Config { controllers: Vec::new(), ..Config::default() };
+        let accounts = Accounts::new(client.clone(), client::anonymous(&flags.kubeconfig).await?);
+        let manager = ControllerManager::new(client.clone(), config);
+        let manager = manager.acting_as(move |name| accounts.client(name));
+        let manager = match flags.cloud_provider {
+            Cloud::Local => manager.with_account("service-controller", move |informers| {
+                let balancers = LocalBalancers::new(informers.get(), flags.load_balancer_cidr);
+                ServiceController::new(informers, Arc::new(balancers))
+            }),
+        };
+        roles::lead(client, "cloud-controller-manager", flags.leader_elect, shutdown, |token| async {
+            Ok(manager.run(token).await?)
+        })
+        .await
+    })
+}

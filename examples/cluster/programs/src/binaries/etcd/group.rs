@@ -1,0 +1,69 @@
+//! A member of a group, as the settings have it.
+
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use kube_store::ServerConfig;
+use kube_store::engine::{Engine, Measured};
+use kube_store::raft::RaftConfig;
+use tokio_util::sync::CancellationToken;
+
+use super::flags::Settings;
+use super::listen::Listener;
+use super::server::Listeners;
+use super::{listen, server, tls};
+use crate::etcd_member::{GroupMember, Place, Removed};
+
+/// Where a member listens for others when nothing is said.
+const LISTEN: &str = "http://127.0.0.1:2380";
+
+/// Serves the member that `engine` holds, or is to hold, until `shutdown`.
+pub(crate) async fn serve<E: Engine>(
+    settings: Settings,
+    engine: Measured<E>,
+    clients: Listeners,
+    shutdown: CancellationToken,
+) -> Result<(), Failure> {
+    // Other members are needed until the last client has its answer.
+    let stop = CancellationToken::new();
+    let _stop = stop.clone().drop_guard();
+    let tls = settings.peer_tls()?.map(|files| tls::watch_client(files, stop.clone())).transpose()?;
+    let peers = listen(&settings, &stop)?;
+    let disk = Some(engine.metrics());
+    let member = GroupMember::open(engine, &settings.origin(), raft_config(&settings)?, tls).await;
+    if member.as_ref().is_err_and(|error| error.is::<Removed>()) {
+        Removed::mark(&settings.data_dir())?;
+    }
+    let member = member?;
+    let was_removed = member.removal();
+    let place = |Listener { listener, tls, file }| (Place { listener, tls }, file);
+    let (peers, _files): (Vec<_>, Vec<_>) = peers.into_iter().map(place).unzip();
+    let config = ServerConfig { disk, ..server::server_config(&settings)? };
+    member.run(config, peers, |server| server::serve_clients(server, clients, shutdown)).await?;
+    if was_removed() { Removed::mark(&settings.data_dir()) } else { Ok(()) }
+}
+
+fn listen(settings: &Settings, stop: &CancellationToken) -> Result<Vec<Listener>, Failure> {
+    let urls = match settings.listen_peer_urls.as_slice() {
+        [] => vec![LISTEN.to_owned()],
+        urls => urls.to_vec(),
+    };
+    let tls = |stop| {
+        let files = settings.peer_tls()?;
+        tls::watch_server(
+            files.ok_or("TLS key/cert (--peer-cert-file, --peer-key-file) must be provided for a peer url with HTTPS scheme")?,
+            stop,
+        )
+    };
+    listen::listen(settings, &urls, tls, stop)
+}
+
+fn raft_config(settings: &Settings) -> Result<RaftConfig, Failure> {
+    Ok(RaftConfig {
+        tick: Duration::from_millis(settings.heartbeat_interval),
+        election_ticks: usize::try_from(settings.election_timeout / settings.heartbeat_interval)?,
+        keep_entries: settings.snapshot_count,
+        store: server::config(settings)?,
+        ..RaftConfig::single()
+    })
+}

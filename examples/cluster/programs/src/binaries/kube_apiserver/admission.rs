@@ -1,0 +1,111 @@
+//! Upstream's flags about admission.
+
+use std::path::{Path, PathBuf};
+
+use clap::{ArgAction, Args};
+use kube_api::admission::{AdmissionConfig, PodSecurityConfig};
+use kube_api::decode::{MediaType, decode};
+use kube_cluster_compose::Failure;
+use serde::Deserialize;
+use serde_json::Value;
+
+/// Which rules writes keep to beyond those of the cluster's objects.
+#[derive(Args)]
+pub(crate) struct AdmissionFlags {
+    /// Whether pods may have privileged containers.
+    #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    allow_privileged: bool,
+    /// Default tolerationSeconds of pods for a node that is not ready.
+    #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    default_not_ready_toleration_seconds: i64,
+    /// Default tolerationSeconds of pods for an unreachable node.
+    #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    default_unreachable_toleration_seconds: i64,
+    /// Admission plugins beside upstream's defaults and NodeRestriction: AlwaysPullImages, DenyServiceExternalIPs, ExtendedResourceToleration,
+    /// LimitPodHardAntiAffinityTopology.
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    enable_admission_plugins: Vec<String>,
+    /// Admission plugins to turn off.
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    disable_admission_plugins: Vec<String>,
+    /// An AdmissionConfiguration; PodSecurity is the plugin that can be configured.
+    #[arg(long, value_name = "FILE")]
+    admission_control_config_file: Option<PathBuf>,
+}
+
+/// An `AdmissionConfiguration`.
+#[derive(Deserialize)]
+struct Configuration {
+    #[serde(default)]
+    plugins: Vec<Plugin>,
+}
+
+#[derive(Deserialize)]
+struct Plugin {
+    name: String,
+    #[serde(default)]
+    path: PathBuf,
+    configuration: Option<Value>,
+}
+
+/// A `PodSecurityConfiguration`.
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "camelCase", default)]
+struct PodSecurity {
+    defaults: std::collections::BTreeMap<String, String>,
+    exemptions: Exemptions,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "camelCase", default)]
+struct Exemptions {
+    usernames: Vec<String>,
+    runtime_classes: Vec<String>,
+    namespaces: Vec<String>,
+}
+
+fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Failure> {
+    let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let text = std::fs::read(path).map_err(|error| named(&error))?;
+    let read = decode(&text, MediaType::Yaml).map_err(|error| named(&error))?;
+    Ok(serde_json::from_value(read.value).map_err(|error| named(&error))?)
+}
+
+impl AdmissionFlags {
+    pub(crate) fn config(&self) -> AdmissionConfig {
+        let mut config = AdmissionConfig::default();
+        config.enable.clone_from(&self.enable_admission_plugins);
+        config.disable.clone_from(&self.disable_admission_plugins);
+        config.allow_privileged = self.allow_privileged;
+        config.not_ready_seconds = self.default_not_ready_toleration_seconds;
+        config.unreachable_seconds = self.default_unreachable_toleration_seconds;
+        config
+    }
+
+    /// The standards that pods keep to.
+    ///
+    /// # Errors
+    /// What is wrong with the file, and plugins in it that are not there: what they forbid would be allowed.
+    pub(crate) fn pod_security(&self) -> Result<PodSecurityConfig, Failure> {
+        let mut standards = PodSecurityConfig::default();
+        let Some(path) = &self.admission_control_config_file else { return Ok(standards) };
+        for Plugin { name, path: at, configuration } in read::<Configuration>(path)?.plugins {
+            if name != "PodSecurity" {
+                return Err(
+                    format!("{}: there is no configuration of the plugin {name}", path.display()).into()
+                );
+            }
+            // As upstream, a path is that of a file beside this one.
+            let said: PodSecurity = match configuration {
+                Some(inline) => serde_json::from_value(inline)?,
+                None => read(&path.parent().unwrap_or(Path::new("")).join(at))?,
+            };
+            let label = |(mode, level)| (format!("pod-security.kubernetes.io/{mode}"), level);
+            standards.defaults = said.defaults.into_iter().map(label).collect();
+            standards.exempt_namespaces = said.exemptions.namespaces;
+            standards.exempt_users = said.exemptions.usernames;
+            standards.exempt_runtime_classes = said.exemptions.runtime_classes;
+        }
+        Ok(standards)
+    }
+}

@@ -1,0 +1,42 @@
+//! The serving certificate: given, found in `--cert-dir`, or self-signed.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+
+use kube_api::pki::Pki;
+use kube_cluster_compose::Failure;
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Certificate {
+    /// The serving certificate, PEM. It, its key and the CAs of clients and front proxies are reloaded when they change.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "tls_private_key_file",
+        required_unless_present = "cert_dir"
+    )]
+    tls_cert_file: Option<PathBuf>,
+    /// The private key for --tls-cert-file, PEM.
+    #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
+    tls_private_key_file: Option<PathBuf>,
+    /// Without --tls-cert-file: where apiserver.crt and apiserver.key are. If they are missing, they are made with a CA of their own, ca.crt.
+    #[arg(long, value_name = "DIR")]
+    cert_dir: Option<PathBuf>,
+}
+
+impl Certificate {
+    /// The certificate and its key; one that is made is for localhost and `address`.
+    pub(super) fn files(&self, address: IpAddr) -> Result<(PathBuf, PathBuf), Failure> {
+        if let Some(given) = self.tls_cert_file.clone().zip(self.tls_private_key_file.clone()) {
+            return Ok(given);
+        }
+        let dir = self.cert_dir.as_ref().ok_or("--tls-cert-file or --cert-dir is required")?;
+        let (certificate, key) = (dir.join("apiserver.crt"), dir.join("apiserver.key"));
+        if !certificate.exists() && !key.exists() {
+            let names = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"];
+            let pki = Pki::open(dir, jiff::Timestamp::now())?;
+            pki.server("apiserver", "kube-apiserver", &names, &[Ipv4Addr::LOCALHOST.into(), address])?;
+        }
+        Ok((certificate, key))
+    }
+}

@@ -1,0 +1,56 @@
+//! Upstream's flags about what is not stable.
+
+use std::sync::Arc;
+
+use clap::Args;
+use kube_api::kinds::Kinds;
+use kube_api::{Builder, Config, FeatureGates, Level};
+use kube_cluster_compose::Failure;
+
+use crate::stock_flags;
+
+const CBOR: &str = "CBORServingAndStorage";
+
+/// Which kinds and features there are.
+#[derive(Args)]
+pub(crate) struct FeatureFlags {
+    /// The Kubernetes version to serve: 1.35, 1.36 or 1.37. It raises that of an existing cluster, for good [default: the
+    /// cluster's, or 1.37 for a new one].
+    #[arg(long, value_parser = emulated_version, value_name = "VERSION")]
+    emulated_version: Option<Level>,
+    /// Turns APIs on or off: storagemigration.k8s.io/v1beta1=true, batch/v1/cronjobs=false, api/alpha=false.
+    #[arg(long, value_delimiter = ',', value_name = "SETTINGS")]
+    runtime_config: Vec<String>,
+    /// Feature gates for alpha and beta fields, such as ContainerStopSignals=true; CBORServingAndStorage=true serves CBOR. Kinds
+    /// need only --runtime-config.
+    #[arg(long, value_delimiter = ',', value_name = "GATES")]
+    feature_gates: Vec<String>,
+}
+
+impl FeatureFlags {
+    /// Tells a builder the level and the kinds.
+    pub(crate) fn apply(&self, builder: Builder) -> Builder {
+        let settings = self.runtime_config.clone();
+        let kinds =
+            move |level| Kinds::configured_at(level, settings.iter().map(String::as_str)).map(Arc::new);
+        self.emulated_version
+            .into_iter()
+            .fold(builder.initial_level(Level::LATEST), Builder::level)
+            .kinds_at(kinds)
+    }
+
+    /// The default settings with these features.
+    pub(crate) fn config(&self) -> Result<Config, Failure> {
+        let mut feature_gates = FeatureGates::default();
+        let known: Vec<_> = feature_gates.names().chain([CBOR]).collect();
+        let mut given = stock_flags::gates(&self.feature_gates, &known)?;
+        let cbor = given.remove(CBOR).unwrap_or_default();
+        given.iter().try_for_each(|(name, is_on)| feature_gates.set(name, *is_on))?;
+        Ok(Config { cbor, feature_gates, ..Config::default() })
+    }
+}
+
+/// `1.36`, or as upstream also has it, `kube=1.36`.
+pub fn emulated_version(text: &str) -> kube_api::Result<Level> {
+    text.strip_prefix("kube=").unwrap_or(text).parse()
+}

@@ -1,0 +1,99 @@
+//! The API server as a process of its own.
+
+mod admission;
+mod certificate;
+mod endpoints;
+mod features;
+mod flags;
+mod ignored;
+mod options;
+#[doc(hidden)]
+pub mod simulation;
+
+use std::process::ExitCode;
+
+use jiff::SignedDuration;
+use kube::Client;
+use kube_api::auth::AuthorizationMode;
+use kube_api::serve::serve;
+use kube_api::{ApiServer, User};
+use kube_cluster_compose::kubelets::measurements;
+use kube_cluster_compose::{Failure, rbac};
+use kube_ctrl_metrics::MetricsServer;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::{authorizers, roles};
+use flags::Flags;
+
+#[doc(hidden)]
+pub use features::emulated_version;
+#[doc(hidden)]
+pub use ignored::FLAGS as IGNORED;
+#[doc(hidden)]
+pub use options::Options;
+
+/// Cancelled when the server has prepared its end, which it begins at `shutdown`.
+fn drained(api: ApiServer, delay: SignedDuration, shutdown: CancellationToken) -> CancellationToken {
+    let end = CancellationToken::new();
+    let ends = end.clone().drop_guard();
+    tokio::spawn(async move {
+        shutdown.cancelled().await;
+        api.drain(delay.unsigned_abs()).await;
+        drop(ends);
+    });
+    end
+}
+
+/// Lets a controller manager work that acts as itself. Others do without, so that a failure is no reason to end.
+async fn grant_controllers(api: &ApiServer) {
+    let admin = Client::new(api.as_user(User::admin()), "default");
+    if let Err(error) = rbac::grant_controllers(&admin).await {
+        tracing::warn!(%error, "failed to grant system:kube-controller-manager the permissions of all controllers");
+    }
+}
+
+/// Lets a server answer `metrics.k8s.io`; what scrapes the kubelets for that.
+#[doc(hidden)]
+pub async fn serve_metrics(
+    api: &ApiServer,
+    shutdown: CancellationToken,
+) -> impl Future<Output = ()> + Send + use<> {
+    let metrics = MetricsServer::new(kube_ctrl_metrics::Config::default());
+    api.add_fallback("metrics.k8s.io", "v1beta1", measurements(&metrics)).await;
+    metrics.run(
+        Client::new(api.as_user(User::new(rbac::METRICS_ACCOUNT, ["system:authenticated"])), "default"),
+        shutdown,
+    )
+}
+
+/// Runs the program.
+pub fn main() -> ExitCode {
+    let flags = match Flags::read() {
+        Ok(flags) => flags,
+        Err(error) => return crate::stock_flags::ended(&error),
+    };
+    roles::main_logging(flags.level(), |shutdown| run(flags, shutdown))
+}
+
+async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
+    let builder = flags.builder().await?.config(flags.config()?);
+    let (builder, steps, audit) = flags.options.apply(builder).await?;
+    let (config, tls) = flags.serving()?;
+    let builder = flags.aggregation(builder, &config)?.endpoint_reconciler(flags.endpoints.reconciler());
+    let (api, _cluster) = flags.simulation.start(builder, flags.nodes()?).await?;
+    if authorizers::has(&steps, AuthorizationMode::Rbac) {
+        // Nobody has to wait for that.
+        let api = api.clone();
+        tokio::spawn(async move { grant_controllers(&api).await });
+    }
+    if flags.options.builtin_metrics {
+        tokio::spawn(serve_metrics(&api, shutdown.clone()).await);
+    }
+    let listener = TcpListener::bind((flags.bind_address, flags.secure_port)).await?;
+    serve(listener, tls, api.clone(), config, drained(api, flags.shutdown_delay_duration, shutdown)).await;
+    if let Some(sink) = audit {
+        sink.flush().await;
+    }
+    Ok(())
+}

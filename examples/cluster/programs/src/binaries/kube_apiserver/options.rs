@@ -1,0 +1,137 @@
+//! The flags that say how the server behaves, wherever it listens and whatever it stores in. `cluster` passes them on.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{ArgAction, Parser};
+use jiff::SignedDuration;
+use kube_api::audit::AuditSink;
+use kube_api::auth::AuthorizationStep;
+use kube_api::{Builder, Config};
+use kube_cluster_compose::Failure;
+
+use super::admission::AdmissionFlags;
+use super::features::FeatureFlags;
+use crate::audit_flags::AuditFlags;
+use crate::authorizers::DeciderFlags;
+use crate::encryption::EncryptionFlags;
+use crate::users::UserFlags;
+
+#[derive(Parser)]
+pub struct Options {
+    #[command(flatten)]
+    features: FeatureFlags,
+    /// Whether webhooks and aggregated API servers are dialed at their endpoint IPs, as is needed on a host without kube-proxy.
+    #[arg(long, value_name = "BOOL", default_value_t = false, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    enable_aggregator_routing: bool,
+    /// The port range for NodePort Services.
+    #[arg(long, default_value = "30000-32767", value_parser = ports, value_name = "FIRST-LAST")]
+    service_node_port_range: RangeInclusive<u16>,
+    /// How long events are kept.
+    #[arg(long, default_value = "1h", value_name = "DURATION")]
+    event_ttl: SignedDuration,
+    #[command(flatten)]
+    users: UserFlags,
+    #[command(flatten)]
+    deciders: DeciderFlags,
+    #[command(flatten)]
+    admission: AdmissionFlags,
+    /// The maximum number of non-mutating requests in flight; 0 for no limit.
+    #[arg(long, default_value_t = 400, value_name = "NUMBER")]
+    max_requests_inflight: usize,
+    /// The maximum number of mutating requests in flight; 0 for no limit.
+    #[arg(long, default_value_t = 200, value_name = "NUMBER")]
+    max_mutating_requests_inflight: usize,
+    /// Whether API Priority and Fairness divides the sum of both in-flight limits, instead of applying each.
+    #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    enable_priority_and_fairness: bool,
+    /// The timeout of requests other than watches and streams. Shutdown waits as long for requests in flight.
+    #[arg(long, default_value = "1m", value_name = "DURATION")]
+    pub(super) request_timeout: SignedDuration,
+    /// The minimum timeout in seconds of a watch whose client sets none.
+    #[arg(long, default_value_t = 1800, value_name = "SECONDS")]
+    min_request_timeout: u64,
+    #[command(flatten)]
+    audit: AuditFlags,
+    /// Node address types for connections to kubelets, in order of preference.
+    #[arg(
+        long,
+        default_value = "InternalIP,Hostname,ExternalIP",
+        value_delimiter = ',',
+        value_name = "TYPES"
+    )]
+    pub(super) kubelet_preferred_address_types: Vec<String>,
+    #[command(flatten)]
+    encryption: EncryptionFlags,
+    /// Serve metrics.k8s.io from the kubelets' metrics, unless an APIService names another server.
+    #[arg(long)]
+    pub(super) builtin_metrics: bool,
+}
+
+impl Options {
+    /// The default settings, as far as these flags do not change them.
+    pub fn config(&self) -> Result<Config, Failure> {
+        Ok(Config {
+            dial_endpoints: self.enable_aggregator_routing,
+            issuer: self.users.issuer(),
+            audiences: self.users.audiences(),
+            max_requests_inflight: self.max_requests_inflight,
+            max_mutating_requests_inflight: self.max_mutating_requests_inflight,
+            request_timeout: self.request_timeout.unsigned_abs(),
+            min_watch_timeout: Duration::from_secs(self.min_request_timeout),
+            event_ttl: self.event_ttl.unsigned_abs(),
+            node_ports: self.service_node_port_range.clone(),
+            node_address_types: self.kubelet_preferred_address_types.clone(),
+            ..self.features.config()?
+        })
+    }
+
+    /// Tells a builder the rest; with it come the authorizers, and the audit sink to flush at the end.
+    pub async fn apply(
+        &self,
+        builder: Builder,
+    ) -> Result<(Builder, Vec<AuthorizationStep>, Option<Arc<dyn AuditSink>>), Failure> {
+        let mut builder = self.encryption.apply(self.features.apply(builder)).await?;
+        if self.enable_priority_and_fairness {
+            builder = builder.priority_and_fairness();
+        }
+        let audit = self.audit.open()?;
+        if let Some((policy, sink)) = &audit {
+            builder = builder.audit(policy.clone(), Arc::clone(sink));
+        }
+        builder =
+            builder.pod_security(self.admission.pod_security()?).admission_config(self.admission.config());
+        let (builder, steps) = self.deciders.apply(builder)?;
+        Ok((builder.authentication(self.users.authentication(&steps)?), steps, audit.map(|(_, sink)| sink)))
+    }
+}
+
+/// `30000-32767`, `30000+100` or one port.
+fn ports(text: &str) -> Result<RangeInclusive<u16>, String> {
+    let number = |text: &str| text.trim().parse::<u16>().map_err(|error| format!("{text:?}: {error}"));
+    let (first, last) = match (text.split_once('-'), text.split_once('+')) {
+        (Some((first, last)), _) => (number(first)?, number(last)?),
+        (_, Some((first, more))) => {
+            let first = number(first)?;
+            (first, first.saturating_add(number(more)?))
+        }
+        _ => (number(text)?, number(text)?),
+    };
+    if first == 0 || first > last { Err("not a port range".to_owned()) } else { Ok(first..=last) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_are_a_range() {
+        for (text, range) in [("30000-32767", 30000..=32767), ("30000+9", 30000..=30009), ("80", 80..=80)] {
+            assert_eq!(ports(text), Ok(range), "{text}");
+        }
+        for wrong in ["", "0", "2-1", "a-b", "70000"] {
+            assert!(ports(wrong).is_err(), "{wrong}");
+        }
+    }
+}

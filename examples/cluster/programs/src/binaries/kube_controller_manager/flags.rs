@@ -1,0 +1,166 @@
+//! What the command line says.
+
+use std::fs::read_to_string;
+use std::path::PathBuf;
+
+use clap::{ArgAction, Parser};
+use kube::config::AuthInfo;
+use kube_cluster_compose::Failure;
+use kube_ctrl::{Config, ControllerManager};
+use tokio::runtime::Handle;
+
+use super::election::Election;
+use super::settings::Settings;
+use super::signers::Signers;
+use super::{ignored, multiplex};
+use crate::accounts::Accounts;
+use crate::serving_flags::ServingFlags;
+use crate::{client, stock_flags};
+
+/// Runs the controllers that reconcile the cluster's actual state with its desired state.
+#[derive(Parser)]
+#[command(name = "kube-controller-manager", version)]
+pub(crate) struct Flags {
+    /// The kubeconfig to reach the API server with [default: the in-cluster service account].
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// The address of the API server, instead of the kubeconfig's.
+    #[arg(long, value_name = "URL")]
+    master: Option<String>,
+    #[command(flatten)]
+    pub(crate) election: Election,
+    /// Run each controller as its own service account, with the permissions of its role. Otherwise all run as the kubeconfig's
+    /// user, who then needs the permissions of all of them.
+    #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    use_service_account_credentials: bool,
+    #[command(flatten)]
+    settings: Settings,
+    /// The root CA published to pods in the ConfigMap kube-root-ca.crt.
+    #[arg(long, value_name = "FILE")]
+    root_ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    signers: Signers,
+    #[command(flatten)]
+    pub(crate) serving: ServingFlags,
+    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
+    #[arg(long, short, value_name = "LEVEL")]
+    v: Option<u8>,
+}
+
+impl Flags {
+    /// Reads the command line; says on stderr which flags have no effect.
+    ///
+    /// # Errors
+    /// As clap has them, among them the wish for help.
+    pub(crate) fn read() -> Result<Self, clap::Error> {
+        stock_flags::read(&ignored::flags())
+    }
+
+    /// The log level in the subscriber's words.
+    pub(crate) fn level(&self) -> Option<&'static str> {
+        stock_flags::level(self.v)
+    }
+
+    /// Where the API server is, and who we are there.
+    pub(crate) async fn cluster(&self) -> Result<kube::Config, Failure> {
+        client::find(self.kubeconfig.as_deref(), self.master.as_deref()).await
+    }
+
+    /// The controllers, with clients whose tasks are in `runtime`.
+    pub(crate) fn manager(
+        &self,
+        cluster: &kube::Config,
+        runtime: &Handle,
+    ) -> Result<ControllerManager, Failure> {
+        let _within = runtime.enter();
+        let root_ca = self.root_ca_file.as_ref().map(read_to_string).transpose()?.unwrap_or_default();
+        let (client, config) =
+            (multiplex::client(cluster.clone())?, Config { root_ca, ..self.settings.config()? });
+        let mut manager = ControllerManager::new(client.clone(), config).evicting(self.settings.rates());
+        if self.use_service_account_credentials {
+            let mut anonymous = cluster.clone();
+            anonymous.auth_info = AuthInfo::default();
+            let accounts = Accounts::new(client, multiplex::client(anonymous)?);
+            manager = manager.acting_as(move |name| accounts.client(name));
+        }
+        self.signers.apply(manager)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As kubeadm 1.35 writes them into its manifest.
+    const KUBEADM: &str = "--allocate-node-cidrs=true --authentication-kubeconfig=/k/controller-manager.conf
+        --authorization-kubeconfig=/k/controller-manager.conf --bind-address=127.0.0.1 --client-ca-file=/p/ca.crt
+        --cluster-cidr=10.244.0.0/16 --cluster-name=kubernetes --cluster-signing-cert-file=/p/ca.crt
+        --cluster-signing-key-file=/p/ca.key --controllers=*,bootstrapsigner,tokencleaner
+        --kubeconfig=/k/controller-manager.conf --leader-elect=true --requestheader-client-ca-file=/p/front-proxy-ca.crt
+        --root-ca-file=/p/ca.crt --service-account-private-key-file=/p/sa.key --service-cluster-ip-range=10.96.0.0/12
+        --use-service-account-credentials=true";
+
+    fn config(line: &str) -> Result<Config, Failure> {
+        let words = ["kube-controller-manager"].into_iter().chain(line.split_whitespace());
+        let matches = stock_flags::command::<Flags>(&ignored::flags()).try_get_matches_from(words)?;
+        <Flags as clap::FromArgMatches>::from_arg_matches(&matches)?.settings.config()
+    }
+
+    #[test]
+    fn kubeadm_s_manifest_is_understood() {
+        assert_eq!(config(KUBEADM).unwrap().controllers, ["*", "bootstrapsigner", "tokencleaner"]);
+    }
+
+    #[test]
+    fn every_flag_of_upstream_is_honoured_or_named_as_without_effect() {
+        let command = stock_flags::command::<Flags>(&ignored::flags());
+        command.clone().debug_assert();
+        let is_known = |name: &&str| command.get_arguments().any(|arg| arg.get_long() == Some(name));
+        let missing = include_str!("upstream.txt").split_whitespace().filter(|name| !is_known(name));
+        assert_eq!(missing.collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
+    fn a_recycler_s_template_is_read_as_people_save_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let flag = format!("--pv-recycler-pod-template-filepath-nfs={}", file.path().display());
+        std::fs::write(&file, "\u{feff}---\r\napiVersion: v1\r\nkind: Pod\r\nmetadata: {namespace: a}\r\n")
+            .unwrap();
+        assert_eq!(config(&flag).unwrap().recycler_templates.nfs.unwrap().metadata.namespace.unwrap(), "a");
+        std::fs::write(&file, "kind: Job").unwrap();
+        assert!(config(&flag).unwrap_err().to_string().starts_with(file.path().to_str().unwrap()));
+    }
+
+    #[test]
+    fn periods_and_limits_reach_the_controllers() {
+        let told = |config: Config| {
+            let periods =
+                [config.node_startup_grace, config.legacy_token_period].map(|period| period.as_secs());
+            (periods, config.max_mirrored_endpoints, config.force_detach_after)
+        };
+        assert_eq!(told(config("").unwrap()), told(Config::default()));
+        let flags = "--node-startup-grace-period=7s --legacy-service-account-token-clean-up-period=1h
+            --mirroring-max-endpoints-per-subset=9 --disable-force-detach-on-timeout";
+        assert_eq!(told(config(flags).unwrap()), ([7, 3600], 9, None));
+    }
+
+    #[test]
+    fn autoscalers_are_tuned() {
+        let tuned =
+            |flags: &str| config(&format!("--kubeconfig=k --horizontal-pod-autoscaler-{flags}")).unwrap();
+        assert_eq!(config("--kubeconfig=k").unwrap().autoscaling, Config::default().autoscaling);
+        assert_eq!(tuned("downscale-stabilization=1m30s").autoscaling.downscale_stabilization.as_secs(), 90);
+        assert!(tuned("tolerance=0.05").validate().is_ok() && tuned("sync-period=0s").validate().is_err());
+    }
+
+    #[test]
+    fn each_family_has_its_mask() {
+        let dual =
+            |more: &str| config(&format!("--kubeconfig=k --cluster-cidr=10.0.0.0/16,fd00::/64 {more}"));
+        let both =
+            dual("--node-cidr-mask-size-ipv6=80 --service-cluster-ip-range=10.96.0.0/12,fd01::/108").unwrap();
+        assert_eq!((both.node_cidr_mask, both.node_cidr_mask_ipv6, both.service_cidrs.len()), (24, 80, 2));
+        assert!(both.validate().is_ok() && dual("--node-cidr-mask-size=24").is_err());
+        assert!(!dual("--allocate-node-cidrs=false").unwrap().runs("node-ipam-controller"));
+    }
+}

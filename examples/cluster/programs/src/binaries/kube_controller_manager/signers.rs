@@ -1,0 +1,98 @@
+//! What the command line says about the signing of certificates.
+
+use std::fs::read_to_string;
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use kube_ctrl::ControllerManager;
+use kube_ctrl::certificates::Authority;
+
+use super::settings::duration;
+
+/// kubeadm names empty files where the CA is elsewhere, and so they are texts.
+#[derive(clap::Args)]
+pub(crate) struct Signers {
+    /// The CA that signs CertificateSigningRequests.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_cert_file: Option<String>,
+    /// The private key for --cluster-signing-cert-file.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_key_file: Option<String>,
+    /// The CA of the signer kubernetes.io/kube-apiserver-client, instead of one CA for all signers.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_kube_apiserver_client_cert_file: Option<String>,
+    /// The private key of the signer kubernetes.io/kube-apiserver-client.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_kube_apiserver_client_key_file: Option<String>,
+    /// The CA of the signer kubernetes.io/kube-apiserver-client-kubelet.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_kubelet_client_cert_file: Option<String>,
+    /// The private key of the signer kubernetes.io/kube-apiserver-client-kubelet.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_kubelet_client_key_file: Option<String>,
+    /// The CA of the signer kubernetes.io/kubelet-serving.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_kubelet_serving_cert_file: Option<String>,
+    /// The private key of the signer kubernetes.io/kubelet-serving.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_kubelet_serving_key_file: Option<String>,
+    /// The CA of the signer kubernetes.io/legacy-unknown.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_legacy_unknown_cert_file: Option<String>,
+    /// The private key of the signer kubernetes.io/legacy-unknown.
+    #[arg(long, value_name = "FILE")]
+    cluster_signing_legacy_unknown_key_file: Option<String>,
+    /// The maximum lifetime of a signed certificate.
+    #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
+    cluster_signing_duration: Duration,
+}
+
+type Files<'f> = [&'f Option<String>; 2];
+
+impl Signers {
+    /// Gives the manager its CAs.
+    pub(crate) fn apply(&self, mut manager: ControllerManager) -> Result<ControllerManager, Failure> {
+        let for_all =
+            self.authority("", [&self.cluster_signing_cert_file, &self.cluster_signing_key_file])?;
+        for (flag, signer, files) in self.single() {
+            let Some(authority) = self.authority(flag, files)? else { continue };
+            if for_all.is_some() {
+                let both = format!(
+                    "--cluster-signing-{{cert,key}}-file and --cluster-signing-{flag}{{cert,key}}-file"
+                );
+                return Err(format!("cannot specify {both} at the same time").into());
+            }
+            manager = manager.signing_for(&format!("kubernetes.io/{signer}"), authority)?;
+        }
+        Ok(for_all.into_iter().fold(manager, ControllerManager::signing))
+    }
+
+    /// The middle of the flags' names, the signer, and its files.
+    #[rustfmt::skip]
+    fn single(&self) -> [(&'static str, &'static str, Files<'_>); 4] {
+        [
+            ("kube-apiserver-client-", "kube-apiserver-client",
+                [&self.cluster_signing_kube_apiserver_client_cert_file, &self.cluster_signing_kube_apiserver_client_key_file]),
+            ("kubelet-client-", "kube-apiserver-client-kubelet",
+                [&self.cluster_signing_kubelet_client_cert_file, &self.cluster_signing_kubelet_client_key_file]),
+            ("kubelet-serving-", "kubelet-serving",
+                [&self.cluster_signing_kubelet_serving_cert_file, &self.cluster_signing_kubelet_serving_key_file]),
+            ("legacy-unknown-", "legacy-unknown",
+                [&self.cluster_signing_legacy_unknown_cert_file, &self.cluster_signing_legacy_unknown_key_file]),
+        ]
+    }
+
+    fn authority(&self, flag: &str, files: Files<'_>) -> Result<Option<Authority>, Failure> {
+        let read = |path: &str| read_to_string(path).map_err(|error| format!("{path}: {error}"));
+        match files.map(|path| path.as_deref().filter(|path| !path.is_empty())) {
+            [None, None] => Ok(None),
+            [Some(cert), Some(key)] => Ok(Some(
+                Authority::new(&read(cert)?, &read(key)?)?.for_at_most(self.cluster_signing_duration),
+            )),
+            _ => Err(format!(
+                "--cluster-signing-{flag}cert-file and --cluster-signing-{flag}key-file go together"
+            )
+            .into()),
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! What the command line says, and with what it is combined.
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser};
+use kube_cluster_compose::Failure;
+use kube_netproxy::Settings;
+use serde_json::json;
+
+use super::ignored;
+use super::tracking::TrackingFlags;
+use crate::stock_flags;
+
+/// Forwards Service traffic to endpoints.
+#[derive(Parser)]
+#[command(name = "kube-proxy", version)]
+pub(crate) struct Flags {
+    /// A KubeProxyConfiguration, YAML or JSON; of the other flags only --hostname-override, --master and -v count beside it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// Write the configuration with its defaults to this file and exit.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) write_config_to: Option<PathBuf>,
+    /// Remove the rules of an earlier run and exit.
+    #[arg(long)]
+    pub(crate) cleanup: bool,
+    /// Exit immediately: there is no privileged initialization step.
+    #[arg(long)]
+    pub(crate) init_only: bool,
+    /// The address of the API server, instead of the kubeconfig's.
+    #[arg(long, value_name = "URL")]
+    pub(crate) master: Option<String>,
+    /// This node's name [default: the host name].
+    #[arg(long, value_name = "NAME")]
+    hostname_override: Option<String>,
+    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
+    #[arg(long, short, value_name = "LEVEL")]
+    v: Option<u8>,
+    #[command(flatten)]
+    document: DocumentFlags,
+}
+
+/// What a configuration file says too.
+#[derive(Args)]
+struct DocumentFlags {
+    /// The kubeconfig to reach the API server with [default: the in-cluster service account].
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// The proxy mode: nftables (in the kernel; iptables and ipvs are aliases) or userspace (through this process, unprivileged)
+    /// [default: nftables].
+    #[arg(long, value_name = "MODE")]
+    proxy_mode: Option<String>,
+    /// The pod CIDRs: Service traffic from outside them is masqueraded.
+    #[arg(long, value_name = "CIDRS")]
+    cluster_cidr: Vec<String>,
+    /// How local traffic is detected: ClusterCIDR, NodeCIDR, BridgeInterface or InterfaceNamePrefix [default: ClusterCIDR].
+    #[arg(long, value_name = "MODE")]
+    detect_local_mode: Option<String>,
+    /// The pods' bridge interface, for BridgeInterface.
+    #[arg(long, value_name = "NAME")]
+    pod_bridge_interface: Option<String>,
+    /// The name prefix of pod interfaces, for InterfaceNamePrefix.
+    #[arg(long, value_name = "NAME")]
+    pod_interface_name_prefix: Option<String>,
+    /// CIDRs of the node addresses that serve NodePorts, or `primary` [default: all].
+    #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
+    nodeport_addresses: Vec<String>,
+    /// This node's IP address [default: the one in its Node object].
+    #[arg(long, value_name = "IP")]
+    bind_address: Option<String>,
+    /// Where to serve /healthz and /livez [default: 0.0.0.0:10256].
+    #[arg(long, value_name = "IP:PORT")]
+    healthz_bind_address: Option<String>,
+    /// Where to serve /metrics, /proxyMode and /configz [default: 127.0.0.1:10249].
+    #[arg(long, value_name = "IP:PORT")]
+    metrics_bind_address: Option<String>,
+    /// Exit if the health or metrics address cannot be bound.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    bind_address_hard_fail: Option<bool>,
+    /// Masquerade all traffic to Services.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    masquerade_all: Option<bool>,
+    /// The fwmark bit that marks packets for masquerading [default: 14].
+    #[arg(long, value_name = "BIT")]
+    iptables_masquerade_bit: Option<i32>,
+    /// The minimum interval between rule syncs [default: 10ms].
+    #[arg(long, value_name = "DURATION")]
+    iptables_min_sync_period: Option<String>,
+    /// The proxy is unhealthy when changes are pending for twice this period [default: 30s].
+    #[arg(long, value_name = "DURATION")]
+    iptables_sync_period: Option<String>,
+    #[command(flatten)]
+    tracking: TrackingFlags,
+}
+
+impl Flags {
+    /// Reads the command line; says on stderr which flags have no effect.
+    ///
+    /// # Errors
+    /// As clap has them, among them the wish for help.
+    pub(crate) fn read() -> Result<Self, clap::Error> {
+        stock_flags::read(ignored::FLAGS)
+    }
+
+    /// The log level in the subscriber's words.
+    pub(crate) fn level(&self) -> Option<&'static str> {
+        stock_flags::level(self.v)
+    }
+
+    /// What the file says, or the flags without one.
+    pub(crate) fn settings(&self) -> Result<Settings, Failure> {
+        let text = match &self.config {
+            Some(path) => {
+                std::fs::read_to_string(path).map_err(|error| format!("open {}: {error}", path.display()))?
+            }
+            None => self.document.to_json(),
+        };
+        let mut settings = Settings::from_yaml(&text)?;
+        if let Some(name) = &self.hostname_override {
+            let name = name.trim().to_lowercase();
+            if name.is_empty() {
+                return Err("empty hostname-override is invalid".into());
+            }
+            settings.hostname_override = Some(name);
+        }
+        Ok(settings)
+    }
+}
+
+impl DocumentFlags {
+    fn to_json(&self) -> String {
+        let rules = json!({"masqueradeAll": self.masquerade_all, "masqueradeBit": self.iptables_masquerade_bit,
+            "minSyncPeriod": self.iptables_min_sync_period, "syncPeriod": self.iptables_sync_period});
+        let cluster = (!self.cluster_cidr.is_empty()).then(|| self.cluster_cidr.join(","));
+        let document = json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
+            "clientConnection": {"kubeconfig": self.kubeconfig}, "mode": self.proxy_mode, "iptables": rules, "nftables": rules,
+            "conntrack": self.tracking.section(), "clusterCIDR": cluster, "detectLocalMode": self.detect_local_mode,
+            "detectLocal": {"bridgeInterface": self.pod_bridge_interface, "interfaceNamePrefix": self.pod_interface_name_prefix}, "bindAddress": self.bind_address,
+            "healthzBindAddress": self.healthz_bind_address, "metricsBindAddress": self.metrics_bind_address,
+            "bindAddressHardFail": self.bind_address_hard_fail, "nodePortAddresses": self.nodeport_addresses});
+        document.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(given: &str) -> Result<Settings, String> {
+        let given = std::iter::once("kube-proxy").chain(given.split_whitespace());
+        let flags = Flags::try_parse_from(given).map_err(|error| error.to_string())?;
+        flags.settings().map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn flags_and_file_say_the_same() {
+        let flags = settings("--kubeconfig /k --cluster-cidr 10.244.0.0/16,fd00::/56 --nodeport-addresses 10.0.0.0/8 --masquerade-all")
+            .expect("settings");
+        assert_eq!((flags.proxy.cluster_cidrs.len(), flags.proxy.masquerade_all), (2, true));
+        let twice = settings("--cluster-cidr 10.244.0.0/16 --cluster-cidr fd00::/56").expect("settings");
+        assert_eq!(twice.proxy.cluster_cidrs, flags.proxy.cluster_cidrs);
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("config.yaml");
+        std::fs::write(&file, flags.to_yaml().expect("yaml")).expect("written");
+        let read =
+            settings(&format!("--config {} --hostname-override N1", file.display())).expect("settings");
+        assert_eq!((read.proxy, read.kubeconfig), (flags.proxy, Some("/k".into())));
+        assert_eq!(read.hostname_override.as_deref(), Some("n1"));
+    }
+
+    #[test]
+    fn only_limits_that_are_named_are_set() {
+        let tracking = |given| settings(given).expect("settings").tracking;
+        assert_eq!(tracking("").parameters(8), []);
+        assert_eq!(tracking("--conntrack-max-per-core 0 --conntrack-udp-timeout 0").parameters(8), []);
+        let most = tracking("--conntrack-max-per-core 100 --conntrack-min 300");
+        assert_eq!([2, 8].map(|cores| most.parameters(cores)[0].1), [300, 800]);
+        let dir = tempfile::tempdir().expect("a folder");
+        crate::binaries::kube_proxy::tracking::set(&tracking("--conntrack-udp-timeout 1h0m5s"), dir.path());
+        assert_eq!(std::fs::read(dir.path().join("nf_conntrack_udp_timeout")).expect("set"), b"3605");
+    }
+
+    #[test]
+    fn what_is_wrong_is_said() {
+        assert!(settings("--proxy-mode fast").expect_err("no such mode").contains("ProxyMode"));
+        assert!(settings("--iptables-masquerade-bit 32").is_err());
+        assert!(
+            settings("--detect-local-mode BridgeInterface")
+                .expect_err("which one?")
+                .contains("must not be empty")
+        );
+        assert!(settings("--detect-local-mode BridgeInterface --pod-bridge-interface cbr0").is_ok());
+        stock_flags::command::<Flags>(ignored::FLAGS).debug_assert();
+    }
+}

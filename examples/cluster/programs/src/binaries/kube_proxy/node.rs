@@ -1,0 +1,92 @@
+//! What the node's object says about this proxy's settings.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
+
+use ipnet::IpNet;
+use k8s_openapi::api::core::v1::Node;
+use kube::{Api, Client};
+use kube_cluster_compose::Failure;
+use kube_netproxy::{Config, LocalTraffic, NodePorts, Settings};
+use tokio_util::sync::CancellationToken;
+
+use crate::host;
+
+/// The proxy's configuration with what only the node's object knows. Where something cannot do without, its object is waited for.
+pub(crate) async fn complete(
+    settings: &Settings,
+    client: &Client,
+    shutdown: &CancellationToken,
+) -> Result<Config, Failure> {
+    let mut config = settings.proxy.clone();
+    config.node_name = settings.hostname_override.clone().unwrap_or_else(host::host_name);
+    let needed =
+        settings.node_ports == NodePorts::Primary || settings.local_traffic == LocalTraffic::NodeCidr;
+    let nodes = Api::<Node>::all(client.clone());
+    let node = loop {
+        match nodes.get_opt(&config.node_name).await {
+            Ok(node) if node.is_some() || !needed => break node,
+            Err(error) if !needed => {
+                tracing::warn!(%error, "failed to get the Node");
+                break None;
+            }
+            Ok(_) => tracing::info!(node = config.node_name, "waiting for the Node"),
+            Err(error) => tracing::warn!(%error, "failed to get the Node, retrying"),
+        }
+        tokio::select! {
+            () = shutdown.cancelled() => return Err("interrupted while waiting for the Node".into()),
+            () = tokio::time::sleep(Duration::from_secs(1)) => {}
+        }
+    };
+    let node = node.unwrap_or_default();
+    config.node_ips = addresses(&node);
+    if let Some(ip) = settings.node_ip {
+        config.node_ips.retain(|other| other.is_ipv4() != ip.is_ipv4());
+        config.node_ips.push(ip);
+    }
+    if settings.node_ports == NodePorts::Primary {
+        config.node_port_addresses = config.node_ips.iter().copied().map(IpNet::from).collect();
+    }
+    if settings.local_traffic == LocalTraffic::NodeCidr {
+        let ranges = node.spec.into_iter().flat_map(|spec| spec.pod_cidrs.unwrap_or_default());
+        config.cluster_cidrs = ranges.filter_map(|range| range.parse().ok()).collect();
+    }
+    Ok(config)
+}
+
+/// The first internal address of each family.
+fn addresses(node: &Node) -> Vec<IpAddr> {
+    let listed = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    let internal = listed.filter(|address| address.type_ == "InternalIP");
+    let mut addresses: Vec<IpAddr> = Vec::new();
+    for address in internal.filter_map(|address| address.address.parse::<IpAddr>().ok()) {
+        if addresses.iter().all(|known| known.is_ipv4() != address.is_ipv4()) {
+            addresses.push(address);
+        }
+    }
+    addresses
+}
+
+/// The node's addresses on which node ports are served, as far as they are known.
+pub(crate) fn health_addresses(config: &Config) -> Vec<IpAddr> {
+    if config.node_port_addresses.is_empty() {
+        // That of IPv6 stands for both families.
+        let has_six = config.node_ips.iter().any(IpAddr::is_ipv6);
+        return vec![if has_six { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }];
+    }
+    let served = |ip: &IpAddr| config.node_port_addresses.iter().any(|range| range.contains(ip));
+    config.node_ips.iter().copied().filter(served).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn health_checks_are_answered_in_the_nodes_families() {
+        for (ip, expected) in [("192.0.2.1", "[0.0.0.0]"), ("fd00::1", "[::]")] {
+            let config = Config { node_ips: vec![ip.parse().unwrap()], ..Config::default() };
+            assert_eq!(format!("{:?}", health_addresses(&config)), expected);
+        }
+    }
+}

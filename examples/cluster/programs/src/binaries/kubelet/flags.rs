@@ -1,0 +1,213 @@
+//! What the command line says, and with what it is combined.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use clap::Parser;
+use ipnet::IpNet;
+use k8s_openapi::api::core::v1::Taint;
+use kube_cluster_compose::Failure;
+use kube_cluster_compose::volumes;
+use kube_node::network::mesh::Mode;
+use kube_node::{Files, Settings};
+use serde_json::{Value, json};
+
+use super::fields::Fields;
+use super::ignored;
+use crate::node_role::{CniFlags, ImageFlags};
+use crate::{host, stock_flags};
+
+/// Runs the pods of one node.
+#[derive(Parser)]
+#[command(name = "kubelet", version)]
+pub(crate) struct Flags {
+    /// A KubeletConfiguration, YAML or JSON. Flags take precedence.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The kubeconfig to reach the API server with; made at the first start with --bootstrap-kubeconfig.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) kubeconfig: PathBuf,
+    /// A kubeconfig with a bootstrap token, used to request the kubelet's client certificate if it has none.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) bootstrap_kubeconfig: Option<PathBuf>,
+    /// Directory for requested certificates [default: ROOT_DIR/pki].
+    #[arg(long, value_name = "DIR")]
+    pub(crate) cert_dir: Option<PathBuf>,
+    /// This node's name [default: the host name].
+    #[arg(long, value_name = "NAME")]
+    hostname_override: Option<String>,
+    /// This node's IP addresses, the primary first [default: the source address of the default route].
+    #[arg(long, value_delimiter = ',', value_name = "IPS")]
+    node_ip: Vec<IpAddr>,
+    /// Labels that the node is registered with, as `name=value`.
+    #[arg(long, value_delimiter = ',', value_name = "LABELS")]
+    node_labels: Vec<String>,
+    /// `external` taints the node until a cloud-controller-manager has initialized it.
+    #[arg(long, value_parser = ["external", ""], value_name = "PROVIDER")]
+    cloud_provider: Option<String>,
+    /// Directory for pods, containers and images.
+    #[arg(long, default_value = "/var/lib/kubelet", value_parser = host::absolute, value_name = "DIR")]
+    pub(crate) root_dir: PathBuf,
+    /// Simulate containers instead of running them.
+    #[arg(long)]
+    pub(crate) fake_runtime: bool,
+    /// Directory for the volumes of `cluster`'s StorageClasses local-path and local-sized [default: this node gets none].
+    #[arg(long, value_parser = host::absolute, conflicts_with = "fake_runtime", value_name = "DIR")]
+    pub(crate) local_volumes: Option<PathBuf>,
+    /// The cluster's pod CIDRs; traffic between them is not masqueraded.
+    #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
+    pub(crate) cluster_cidr: Vec<IpNet>,
+    /// Manage routes to pods on other nodes: auto (direct routes on a shared link, otherwise VXLAN), direct, vxlan, or none,
+    /// which removes earlier routes [default: routes are not managed].
+    #[arg(long, requires = "cluster_cidr", value_name = "WAY")]
+    pub(crate) pod_network: Option<Mode>,
+    /// A kubeconfig for --pod-network with permission to read all Nodes, which kube-proxy has and a kubelet lacks [default:
+    /// --kubeconfig].
+    #[arg(long, requires = "pod_network", value_name = "FILE")]
+    pub(crate) pod_network_kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) network: CniFlags,
+    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
+    #[arg(long, short, value_name = "LEVEL")]
+    v: Option<u8>,
+    #[command(flatten)]
+    pub(crate) images: ImageFlags,
+    #[command(flatten)]
+    fields: Fields,
+}
+
+impl Flags {
+    /// Reads the command line; says on stderr which flags have no effect.
+    ///
+    /// # Errors
+    /// As clap has them, among them the wish for help.
+    pub(crate) fn read() -> Result<Self, clap::Error> {
+        stock_flags::read(ignored::FLAGS)
+    }
+
+    /// The log level in the subscriber's words.
+    pub(crate) fn level(&self) -> Option<&'static str> {
+        stock_flags::level(self.v)
+    }
+
+    /// What the configuration file and the flags say.
+    pub(crate) fn settings(&self) -> Result<Settings, Failure> {
+        let mut document = match &self.config {
+            Some(path) => document(path)?,
+            None => json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}),
+        };
+        self.fields.write(&mut document);
+        let mut settings =
+            Settings::from_yaml(&document.to_string()).map_err(|error| self.located(&error.to_string()))?;
+        let agent = &mut settings.agent;
+        agent.node_name = self.hostname_override.clone().unwrap_or_else(host::host_name);
+        agent.node_ips.clone_from(&self.node_ip);
+        if agent.node_ips.is_empty() {
+            agent.node_ips.push(host::node_ip());
+        }
+        let labels =
+            self.node_labels.iter().map(|label| label.split_once('=').unwrap_or((label.as_str(), "")));
+        agent.labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        agent.labels.extend(self.local_volumes.iter().flat_map(|_| volumes::worker_labels()));
+        agent.taints.extend(self.taint());
+        agent.root_dir.clone_from(&self.root_dir);
+        if document["podLogsDir"].as_str().unwrap_or_default().is_empty() {
+            agent.log_dir = self.root_dir.join("logs");
+        }
+        agent.files = if self.fake_runtime { Files::Skip } else { Files::Write };
+        Ok(settings)
+    }
+
+    /// File and flags are read together as one line. An error that the file alone has too gets its line there.
+    fn located(&self, error: &str) -> String {
+        let Some((before, cause)) = error.split_once("line 1: ") else { return error.to_owned() };
+        let text = self.config.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
+        let own = text.and_then(|text| Settings::from_yaml(&text).err()).map(|error| error.to_string());
+        own.filter(|own| own.ends_with(cause)).unwrap_or_else(|| format!("{before}{cause}"))
+    }
+
+    /// What a cloud's controller takes away when it has seen to the node.
+    fn taint(&self) -> Option<Taint> {
+        let is_external = self.cloud_provider.as_deref() == Some("external");
+        is_external.then(|| Taint {
+            key: "node.cloudprovider.kubernetes.io/uninitialized".into(),
+            value: Some("true".into()),
+            effect: "NoSchedule".into(),
+            time_added: None,
+        })
+    }
+}
+
+pub(super) fn document(path: &Path) -> Result<Value, Failure> {
+    let text = std::fs::read_to_string(path).map_err(|error| format!("open {}: {error}", path.display()))?;
+    let document: Value =
+        kube_api_compat::yaml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+    if !document.is_object() {
+        return Err(format!("{}: not a KubeletConfiguration", path.display()).into());
+    }
+    Ok(document)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn settings(given: &str) -> Result<Settings, String> {
+        let given = ["kubelet", "--kubeconfig", "/k"].into_iter().chain(given.split_whitespace());
+        let flags = Flags::try_parse_from(given).map_err(|error| error.to_string())?;
+        flags.settings().map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn flags_count_more_than_the_file() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("config.yaml");
+        let text = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nport: 1\nmaxPods: 7\n\
+            clusterDNS: [10.0.0.1]\nauthentication: {x509: {clientCAFile: /ca}}\nshutdownGracePeriod: 30s\n";
+        std::fs::write(&file, text).expect("written");
+        let given =
+            format!("--config {} --port 2 --cluster-dns 10.0.0.2,10.0.0.3 --node-labels a=b", file.display());
+        let settings = settings(&given).expect("settings");
+        let agent = &settings.agent;
+        assert_eq!((agent.kubelet_port, agent.max_pods, agent.cluster_dns.len()), (2, 7, 2));
+        assert_eq!(settings.client_ca_file, Some("/ca".into()));
+        assert_eq!(agent.shutdown_grace.total(), Duration::from_secs(30));
+        assert_eq!(agent.labels, [("a".to_owned(), "b".to_owned())].into());
+    }
+
+    #[test]
+    fn a_command_line_without_a_file_says_as_much() {
+        let given = "--rotate-certificates --rotate-server-certificates=true --eviction-hard memory.available<1Gi \
+            --eviction-soft memory.available<2Gi --eviction-soft-grace-period memory.available=1m30s --root-dir /r \
+            --container-log-max-size 1000 --register-with-taints a=b:NoSchedule,c:NoExecute --cloud-provider external \
+            --node-ip 10.0.0.1,fd00::1 --container-runtime-endpoint unix:///run/c.sock --cgroup-driver systemd \
+            --pod-max-pids -1 --fake-runtime";
+        let settings = settings(given).expect("settings");
+        let agent = &settings.agent;
+        assert!(settings.rotate_certificates && settings.rotate_server_certificates);
+        assert_eq!(agent.eviction_hard, "memory.available<1Gi".parse().expect("thresholds"));
+        assert_eq!((agent.container_log_max_size, agent.node_ips.len()), (1000, 2));
+        assert_eq!((agent.log_dir.as_path(), agent.files), (Path::new("/r/logs"), Files::Skip));
+        let taints: Vec<_> = agent.taints.iter().map(|t| (t.key.as_str(), t.effect.as_str())).collect();
+        let cloud = "node.cloudprovider.kubernetes.io/uninitialized";
+        assert_eq!(taints, [("a", "NoSchedule"), ("c", "NoExecute"), (cloud, "NoSchedule")]);
+    }
+
+    #[test]
+    fn what_is_wrong_is_said() {
+        for (given, expected) in [
+            ("--eviction-hard memory", "eviction threshold"),
+            ("--port x", "--port"),
+            ("--cpu-manager-policy static", "cpuManagerPolicy"),
+            ("--cgroup-driver none", "cgroup driver"),
+            ("--config /nowhere", "open /nowhere"),
+            ("--config-dir /x", "--config-dir"),
+        ] {
+            let error = settings(given).expect_err(given);
+            assert!(error.contains(expected), "{error}");
+        }
+        stock_flags::command::<Flags>(ignored::FLAGS).debug_assert();
+    }
+}

@@ -1,0 +1,74 @@
+//! As whom the kubelet speaks to the API server, and as whom it answers.
+
+use std::path::Path;
+use std::pin::Pin;
+
+use kube::Client;
+use kube::config::Kubeconfig;
+use kube_api::pki::Identity;
+use kube_cluster_compose::Failure;
+use kube_node::identity::{IdentityConfig, ServingIdentity};
+use kube_node::{Agent, Settings};
+use tokio_util::sync::CancellationToken;
+
+use super::flags::Flags;
+use crate::node_role::{Shown, serve_kubelet_at};
+use crate::{client, node_identity};
+
+/// Whose certificates are kept where.
+fn config(flags: &Flags, settings: &Settings) -> IdentityConfig {
+    let dir = flags.cert_dir.clone().unwrap_or_else(|| flags.root_dir.join("pki"));
+    let mut identity = IdentityConfig::new(settings.agent.node_name.clone(), dir);
+    identity.ips.clone_from(&settings.agent.node_ips);
+    identity
+}
+
+/// The API server's client, whose certificate is kept and renewed if the settings say so.
+pub(crate) async fn client(
+    flags: &Flags,
+    settings: &Settings,
+    shutdown: &CancellationToken,
+) -> Result<Client, Failure> {
+    if flags.bootstrap_kubeconfig.is_none() && !settings.rotate_certificates {
+        return client::from_kubeconfig(&flags.kubeconfig).await;
+    }
+    let bootstrap = flags.bootstrap_kubeconfig.as_ref().filter(|file| file.exists());
+    let bootstrap = bootstrap.map(Kubeconfig::read_from).transpose()?;
+    let identity = node_identity::obtain(&flags.kubeconfig, bootstrap, &config(flags, settings)).await?;
+    let client = identity.client();
+    if settings.rotate_certificates {
+        tokio::spawn(identity.run(shutdown.clone()));
+    }
+    Ok(client)
+}
+
+type Served = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Listens for the API server, unless the settings say not to.
+pub(crate) async fn serve(
+    flags: &Flags,
+    settings: &Settings,
+    agent: &Agent,
+    client: Client,
+    shutdown: &CancellationToken,
+) -> Result<Served, Failure> {
+    let Some(address) = settings.address else { return Ok(Box::pin(std::future::ready(()))) };
+    let ca = read(settings.client_ca_file.as_deref(), "--client-ca-file")?;
+    let (cert, key) = (settings.tls_cert_file.as_deref(), settings.tls_private_key_file.as_deref());
+    if cert.or(key).is_some() || !settings.rotate_server_certificates {
+        let cert_pem = read(cert, "--tls-cert-file or --rotate-server-certificates")?;
+        let identity = Identity { cert_pem, key_pem: read(key, "--tls-private-key-file")? };
+        let shown = Shown::Always(&identity);
+        return Ok(Box::pin(serve_kubelet_at(agent, shown, &ca, address, shutdown.clone()).await?));
+    }
+    let serving = ServingIdentity::open(&config(flags, settings))?;
+    let served = serve_kubelet_at(agent, Shown::Newest(&serving), &ca, address, shutdown.clone()).await?;
+    tokio::spawn(serving.run(client, shutdown.clone()));
+    Ok(Box::pin(served))
+}
+
+/// The content of a file that `flag` or the configuration file names.
+fn read(file: Option<&Path>, flag: &str) -> Result<String, Failure> {
+    let file = file.ok_or_else(|| format!("the kubelet API needs {flag}"))?;
+    Ok(std::fs::read_to_string(file).map_err(|error| format!("open {}: {error}", file.display()))?)
+}

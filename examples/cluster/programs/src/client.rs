@@ -1,0 +1,78 @@
+//! Clients of a cluster, from a kubeconfig or from inside of one.
+
+use std::path::Path;
+
+use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig};
+use kube::{Client, Config};
+use kube_cluster_compose::Failure;
+
+use crate::reach;
+
+/// A client with the current context of the kubeconfig at `path`.
+///
+/// # Errors
+/// If the file is missing or names no usable cluster and user.
+pub async fn from_kubeconfig(path: &Path) -> Result<Client, Failure> {
+    Ok(reach::client(read(path).await?)?)
+}
+
+/// A client of the same server that shows no credentials.
+///
+/// # Errors
+/// As [`from_kubeconfig`].
+pub async fn anonymous(path: &Path) -> Result<Client, Failure> {
+    let mut config = read(path).await?;
+    config.auth_info = AuthInfo::default();
+    Ok(reach::client(config)?)
+}
+
+/// A client with a kubeconfig, of a server at a known address, or, with neither, of the cluster that this process runs in. The
+/// address counts more than the kubeconfig's.
+///
+/// # Errors
+/// If the file or address is unusable, or if this process runs in no cluster.
+pub async fn connect(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Client, Failure> {
+    Ok(reach::client(find(kubeconfig, master).await?)?)
+}
+
+/// What [`connect`] makes its client of.
+///
+/// # Errors
+/// As that.
+pub async fn find(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Config, Failure> {
+    let master = master.filter(|url| !url.is_empty());
+    let mut config = match (kubeconfig, master) {
+        (Some(path), _) => read(path).await?,
+        (None, Some(url)) => Config::new(url.parse()?),
+        (None, None) => Config::incluster().map_err(|_| {
+            "invalid configuration: no configuration has been provided, try setting KUBERNETES_MASTER environment variable"
+        })?,
+    };
+    if let Some(url) = master {
+        config.cluster_url = url.parse()?;
+    }
+    Ok(config)
+}
+
+async fn read(path: &Path) -> Result<Config, Failure> {
+    config(Kubeconfig::read_from(path)?).await
+}
+
+/// What the current context of a kubeconfig says.
+///
+/// # Errors
+/// If it names no usable cluster and user.
+pub async fn config(mut kubeconfig: Kubeconfig) -> Result<Config, Failure> {
+    // Without a `proxy-url`, `kube` takes HTTPS_PROXY for one whatever NO_PROXY says. The environment is for `reach` to read.
+    const NONE: &str = "http://no-proxy.invalid/";
+    for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
+        cluster.proxy_url =
+            cluster.proxy_url.take().filter(|url| !url.is_empty()).or_else(|| Some(NONE.to_owned()));
+    }
+    let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    config.proxy_url.take_if(|url| *url == NONE);
+    let program = std::env::args_os().next().unwrap_or_default();
+    let program = Path::new(&program).file_name().unwrap_or_default();
+    config.headers.push(reach::user_agent(&program.to_string_lossy()));
+    Ok(config)
+}

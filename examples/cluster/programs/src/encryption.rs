@@ -1,0 +1,58 @@
+//! The flags about encryption at rest that a stock kube-apiserver has.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use kube_api::Builder;
+use kube_api::encrypt::Encryption;
+use kube_cluster_compose::Failure;
+
+/// Which objects are encrypted in the store.
+#[derive(Args, Clone, Debug, Default)]
+pub struct EncryptionFlags {
+    /// An EncryptionConfiguration: which resources are encrypted at rest, and how.
+    #[arg(long, value_name = "FILE")]
+    #[doc(hidden)]
+    pub encryption_provider_config: Option<PathBuf>,
+    /// Whether the EncryptionConfiguration is checked every minute and reloaded when it changes.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    encryption_provider_config_automatic_reload: Option<bool>,
+    /// Reload it at this interval instead.
+    #[arg(long, hide = true, value_name = "DURATION")]
+    encryption_provider_config_reload_interval: Option<jiff::SignedDuration>,
+    /// Start although some objects cannot be decrypted, to delete them when their key is lost.
+    #[arg(long)]
+    allow_undecryptable_objects: bool,
+}
+
+impl EncryptionFlags {
+    /// The same flags as `NAME=VALUE`.
+    #[doc(hidden)]
+    pub fn arguments(&self) -> impl Iterator<Item = String> + use<> {
+        let name = "encryption-provider-config";
+        let all = [
+            self.encryption_provider_config.as_ref().map(|file| format!("{name}={}", file.display())),
+            self.encryption_provider_config_automatic_reload
+                .map(|is_on| format!("{name}-automatic-reload={is_on}")),
+            self.encryption_provider_config_reload_interval
+                .map(|time| format!("{name}-reload-interval={time}")),
+            self.allow_undecryptable_objects.then(|| "allow-undecryptable-objects".to_owned()),
+        ];
+        all.into_iter().flatten()
+    }
+
+    /// Builds the server with what they say.
+    ///
+    /// # Errors
+    /// If the file makes no sense.
+    pub async fn apply(&self, builder: Builder) -> Result<Builder, Failure> {
+        let builder = if self.allow_undecryptable_objects { builder } else { builder.require_decryptable() };
+        let Some(path) = &self.encryption_provider_config else { return Ok(builder) };
+        let read = Encryption::open(path).await?;
+        Ok(builder.encryption(match self.encryption_provider_config_reload_interval {
+            Some(interval) => read.reloading_every(interval.unsigned_abs()),
+            None if self.encryption_provider_config_automatic_reload == Some(true) => read.reloading(),
+            None => read,
+        }))
+    }
+}

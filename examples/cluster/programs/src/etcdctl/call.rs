@@ -1,0 +1,143 @@
+//! One call to one member.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use kube_cluster_compose::Failure;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Place {
+    Address(String),
+    File(PathBuf),
+}
+
+/// A member of the cluster.
+pub struct Server {
+    /// As the user has written it.
+    pub(super) url: String,
+    place: Place,
+    tls: Option<(TlsConnector, ServerName<'static>)>,
+}
+
+impl Server {
+    /// One without a scheme has TLS if there are certificates for it.
+    pub fn new(url: &str, tls: Option<&Arc<ClientConfig>>) -> Result<Self, Failure> {
+        let (scheme, rest) = match url.split_once("://") {
+            Some((scheme, rest)) => (scheme, rest),
+            None if tls.is_some() => ("https", url),
+            None => ("http", url),
+        };
+        let (url, address) = (url.to_owned(), rest.trim_end_matches('/').to_owned());
+        let tls = match (scheme, tls) {
+            ("unix", _) => return Ok(Self { url, place: Place::File(rest.into()), tls: None }),
+            ("http", _) => None,
+            ("https", None) => {
+                return Err(format!("{url}: needs --cacert, and usually --cert and --key").into());
+            }
+            ("https", Some(tls)) => {
+                let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
+                let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+                Some((TlsConnector::from(Arc::clone(tls)), ServerName::try_from(host)?))
+            }
+            _ => return Err(format!("{url}: expected http, https or unix").into()),
+        };
+        Ok(Self { url, place: Place::Address(address), tls })
+    }
+
+    /// Asks once, and returns the whole answer.
+    pub async fn call(&self, method: &str, request: &Value) -> Result<Value, Failure> {
+        let answer = self.send(method, request).await?;
+        Ok(serde_json::from_slice(&answer.into_body().collect().await?.to_bytes())?)
+    }
+
+    /// Asks once; the answer is to be read by the caller.
+    pub(super) async fn send(&self, method: &str, request: &Value) -> Result<Response<Incoming>, Failure> {
+        let (mut sender, connection) = http1::handshake(TokioIo::new(self.connect().await?)).await?;
+        tokio::spawn(connection);
+        let host = match &self.place {
+            Place::Address(address) => address,
+            Place::File(_) => "localhost",
+        };
+        let request =
+            Request::post(format!("/v3/{method}")).header("host", host).body(request.to_string())?;
+        let answer = sender.send_request(request).await?;
+        if answer.status().is_success() {
+            return Ok(answer);
+        }
+        let (status, text) = (answer.status(), answer.into_body().collect().await?.to_bytes());
+        let said: Value = serde_json::from_slice(&text).unwrap_or_default();
+        Err(said["message"].as_str().map_or_else(|| status.to_string(), str::to_owned).into())
+    }
+
+    /// Saves a snapshot. `patience` is for each piece, and for the wait before the first.
+    pub async fn snapshot(&self, mut out: tokio::fs::File, patience: Duration) -> Result<(), Failure> {
+        let (mut body, mut rest) =
+            (self.send("maintenance/snapshot", &json!({})).await?.into_body(), Vec::new());
+        while let Some(frame) = timeout(patience, body.frame()).await? {
+            rest.extend_from_slice(frame?.data_ref().map(|data| &data[..]).unwrap_or_default());
+            while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
+                let message: Value = serde_json::from_slice(rest.drain(..=end).as_slice())?;
+                if let Some(error) = message["error"]["message"].as_str() {
+                    return Err(error.into());
+                }
+                out.write_all(&STANDARD.decode(message["result"]["blob"].as_str().unwrap_or_default())?)
+                    .await?;
+            }
+        }
+        if !rest.is_empty() {
+            return Err(String::from_utf8_lossy(&rest).into_owned().into());
+        }
+        out.flush().await?;
+        Ok(out.sync_all().await?)
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Io>, Failure> {
+        let stream: Box<dyn Io> = match &self.place {
+            Place::Address(address) => Box::new(TcpStream::connect(address).await?),
+            Place::File(path) => Box::new(UnixStream::connect(path).await?),
+        };
+        Ok(match &self.tls {
+            Some((connector, name)) => Box::new(connector.connect(name.clone(), stream).await?),
+            None => stream,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_named_as_etcd_has_it() {
+        let place = |url: &str| Server::new(url, None).map(|server| server.place);
+        let address = |text: &str| Place::Address(text.to_owned());
+        for (url, expected) in [
+            ("127.0.0.1:2379", address("127.0.0.1:2379")),
+            ("http://[::1]:2379/", address("[::1]:2379")),
+            ("unix:///run/etcd.sock", Place::File("/run/etcd.sock".into())),
+        ] {
+            assert_eq!(place(url).expect(url), expected);
+        }
+        for wrong in ["https://127.0.0.1:2379", "ftp://x"] {
+            assert!(place(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The command line; where a flag is absent, etcd's variables count.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::{Args, Parser, Subcommand, ValueEnum};
+use jiff::SignedDuration;
+use kube_api::pki::Identity;
+use kube_cluster_compose::Failure;
+use rustls::ClientConfig;
+
+use super::call::Server;
+use crate::etcd_member;
+
+/// Where certificates are in a container of a control plane.
+const PKI: &str = "/etc/kubernetes/pki";
+/// Where they are for one that runs beside it.
+pub const PKI_VARIABLE: &str = "KUBERNETES_PKI";
+
+/// A command line client for etcd.
+#[derive(Debug, Parser)]
+#[command(name = "etcdctl", version)]
+pub(super) struct Flags {
+    /// The endpoints of members: http://, https:// or unix:// and a path [default: $ETCDCTL_ENDPOINTS or 127.0.0.1:2379].
+    #[arg(long, global = true, value_delimiter = ',', value_name = "URLS")]
+    endpoints: Vec<String>,
+    /// The CA that verifies server certificates, PEM [default: $ETCDCTL_CACERT].
+    #[arg(long, global = true, value_name = "FILE")]
+    cacert: Option<PathBuf>,
+    /// The client certificate, PEM [default: $ETCDCTL_CERT].
+    #[arg(long, global = true, value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// The private key for --cert [default: $ETCDCTL_KEY].
+    #[arg(long, global = true, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// The output format.
+    #[arg(long, short, global = true, value_enum, default_value = "simple", value_name = "FORMAT")]
+    pub(super) write_out: Format,
+    /// The timeout of each request.
+    #[arg(long, global = true, default_value = "5s", value_name = "TIME")]
+    pub(super) command_timeout: SignedDuration,
+    #[command(subcommand)]
+    pub(super) command: Command,
+}
+
+/// How answers are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Format {
+    /// Comma-separated text.
+    Simple,
+    /// The response as JSON.
+    Json,
+    /// A table with a frame.
+    Table,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Command {
+    /// Prints a key and its value, or those of a range.
+    Get(Get),
+    /// Sets a key.
+    Put {
+        // Not the one with the name of a flag.
+        #[arg(id = "stored_key", value_name = "KEY")]
+        key: String,
+        value: String,
+    },
+    /// Deletes a key, or those of a range.
+    Del(Keys),
+    /// Discards the history before a revision.
+    #[command(visible_alias = "compact")]
+    Compaction {
+        revision: u64,
+        /// Accepted as in etcd; there is nothing to wait for.
+        #[arg(long)]
+        physical: bool,
+    },
+    /// Rewrites the files of each endpoint without what was compacted.
+    Defrag {
+        /// Of all members, instead of --endpoints.
+        #[arg(long)]
+        cluster: bool,
+    },
+    /// Alarm commands.
+    Alarm {
+        #[command(subcommand)]
+        command: Alarm,
+    },
+    /// Membership commands.
+    Member {
+        #[command(subcommand)]
+        command: Member,
+    },
+    /// Endpoint commands.
+    Endpoint {
+        #[command(subcommand)]
+        command: Endpoint,
+    },
+    /// Snapshot commands.
+    Snapshot {
+        #[command(subcommand)]
+        command: Snapshot,
+    },
+    /// Prints the version of the API.
+    Version,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Keys {
+    #[arg(id = "stored_key", value_name = "KEY")]
+    pub(super) key: String,
+    /// The exclusive end of the range.
+    pub(super) range_end: Option<String>,
+    /// All keys with this prefix.
+    #[arg(long, conflicts_with = "range_end")]
+    pub(super) prefix: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Get {
+    #[command(flatten)]
+    pub(super) keys: Keys,
+    /// Print only keys.
+    #[arg(long)]
+    pub(super) keys_only: bool,
+    /// Print only values.
+    #[arg(long)]
+    pub(super) print_value_only: bool,
+    /// The maximum number of results; 0 for no limit.
+    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
+    pub(super) limit: u64,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Alarm {
+    /// Lists all alarms.
+    List,
+    /// Disarms all alarms.
+    Disarm,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Member {
+    /// Lists the members.
+    List,
+    /// Removes a member by its ID.
+    Remove {
+        #[arg(value_parser = |id: &str| u64::from_str_radix(id, 16))]
+        id: u64,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Endpoint {
+    /// Checks the health of each endpoint.
+    Health,
+    /// Prints the status of each endpoint.
+    Status,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Snapshot {
+    /// Saves a snapshot to a file.
+    Save { file: PathBuf },
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// Reads a file; one of a container's certificates also where this is none.
+fn read(path: &Path) -> Result<String, Failure> {
+    let beside = || Some(Path::new(&variable(PKI_VARIABLE)?).join(path.strip_prefix(PKI).ok()?));
+    let path = if path.exists() { path.to_owned() } else { beside().unwrap_or_else(|| path.to_owned()) };
+    std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()).into())
+}
+
+impl Flags {
+    /// The members to ask.
+    pub(super) fn servers(&self) -> Result<Vec<Server>, Failure> {
+        let tls = self.tls()?;
+        let named = variable("ETCDCTL_ENDPOINTS").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
+        let named: Vec<String> = named.split(',').map(str::to_owned).collect();
+        let urls = if self.endpoints.is_empty() { &named } else { &self.endpoints };
+        urls.iter().map(|url| Server::new(url, tls.as_ref())).collect()
+    }
+
+    pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
+        let file = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| variable(name).map(PathBuf::from));
+        let Some(ca) = file(&self.cacert, "ETCDCTL_CACERT") else { return Ok(None) };
+        let shown = match file(&self.cert, "ETCDCTL_CERT").zip(file(&self.key, "ETCDCTL_KEY")) {
+            Some((cert, key)) => Some(Identity { cert_pem: read(&cert)?, key_pem: read(&key)? }),
+            None => None,
+        };
+        Ok(Some(Arc::new(etcd_member::client_tls(shown.as_ref(), &read(&ca)?)?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_may_stand_before_and_behind_a_command() {
+        for line in [
+            "etcdctl --key /k --cert /c get a --prefix --keys-only",
+            "etcdctl put a b --key=/k --cert=/c",
+            "etcdctl endpoint status --cert /c -w table --key /k",
+        ] {
+            let flags = Flags::parse_from(line.split(' '));
+            assert_eq!((flags.key, flags.cert), (Some("/k".into()), Some("/c".into())), "{line}");
+        }
+    }
+}

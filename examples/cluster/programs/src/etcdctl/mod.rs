@@ -1,0 +1,37 @@
+//! As much of `etcdctl` as administrators of a cluster type. It speaks etcd's JSON API, so it works on any etcd from 3.4 on.
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
+
+mod call;
+mod commands;
+mod flags;
+mod maintenance;
+mod table;
+
+use std::process::ExitCode;
+
+use clap::Parser;
+
+#[doc(hidden)]
+pub use call::Server;
+#[doc(hidden)]
+pub use commands::number;
+use flags::Flags;
+pub use flags::PKI_VARIABLE;
+
+/// Runs the program.
+pub fn main() -> ExitCode {
+    let flags = Flags::parse();
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return failed(&error.to_string()),
+    };
+    match runtime.block_on(commands::run(&flags)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => failed(&error.to_string()),
+    }
+}
+
+fn failed(error: &str) -> ExitCode {
+    eprintln!("Error: {error}");
+    ExitCode::FAILURE
+}

@@ -1,0 +1,35 @@
+//! Small values that are kept as files of the data folder.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::kubeconfig;
+
+pub fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
+    let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed(&error).into()),
+        Ok(text) => Ok(Some(serde_json::from_slice(&text).map_err(|error| failed(&error))?)),
+    }
+}
+
+pub fn write(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
+    let text = serde_json::to_string_pretty(value)?;
+    Ok(kubeconfig::replace(path, &text).map_err(|error| format!("{}: {error}", path.display()))?)
+}
+
+/// Removes a file or a folder, if it is there.
+pub fn remove(path: &Path) -> Result<(), Failure> {
+    let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
+    match removed {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(format!("{}: {error}", path.display()).into())
+        }
+        _ => Ok(()),
+    }
+}

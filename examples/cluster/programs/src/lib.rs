@@ -1,0 +1,42 @@
+//! `kube-apiserver`, `kube-controller-manager`, `kube-scheduler`, `kubelet`, `kube-proxy`, `etcd` and `etcdctl` as functions, with the
+//! stock programs' flags. Linux only.
+//!
+//! Each binary is a `main` that calls one of [`binaries`]. The other modules are what they share: flags, clients, health endpoints and
+//! the state directory. Hidden items are for `kube-cluster-machine`, and are no public API.
+
+pub mod accounts;
+mod allocator;
+pub mod audit_flags;
+pub mod authorizers;
+pub mod binaries;
+pub mod client;
+pub mod cores;
+pub mod demo;
+pub mod demo_image;
+pub mod encryption;
+pub mod etcd;
+pub mod etcd_member;
+pub mod etcdctl;
+pub mod health;
+pub mod host;
+#[doc(hidden)]
+pub mod json_file;
+pub mod kubeconfig;
+pub mod node_identity;
+pub mod node_role;
+pub mod pod_validation;
+pub mod progress;
+pub mod reach;
+pub mod role_logs;
+pub mod roles;
+pub mod scheduler;
+pub mod served;
+pub mod serving_flags;
+pub mod state_dir;
+pub mod stock_flags;
+#[doc(hidden)]
+pub mod systemd;
+pub mod tls_flags;
+pub mod users;
+
+pub use allocator::Allocator;

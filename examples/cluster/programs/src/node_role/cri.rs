@@ -1,0 +1,63 @@
+//! The embedded runtime's CRI socket.
+
+use std::fs::{File, Permissions};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use futures::future::BoxFuture;
+use kube_cluster_compose::Failure;
+use kube_node::Clock;
+use kube_node::adapter::cri::CriServer;
+use kube_node::runtime::embedded::EmbeddedRuntime;
+use tokio::net::{TcpListener, UnixListener};
+use tokio_util::sync::CancellationToken;
+
+/// Its name in the data directory.
+pub const SOCKET: &str = "cri.sock";
+
+pub fn server(dir: &Path, runtime: &EmbeddedRuntime) -> CriServer {
+    CriServer::new(Arc::new(runtime.clone()), Clock::system()).with_image_dir(dir)
+}
+
+/// Listens in `dir`, which is this process's and closed to other users; the future serves until it is dropped.
+pub async fn listen(dir: &Path, server: CriServer) -> Result<BoxFuture<'static, ()>, Failure> {
+    let socket = bind(dir).map_err(|error| format!("listen on {}: {error}", dir.join(SOCKET).display()))?;
+    let loopback =
+        [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()].map(|ip| SocketAddr::new(ip, 0));
+    let streams = TcpListener::bind(&loopback[..]).await;
+    let streams = streams.map_err(|error| format!("listen on loopback for CRI streams: {error}"))?;
+    Ok(Box::pin(async move {
+        if let Err(error) = server.serve(socket, streams, CancellationToken::new()).await {
+            tracing::error!(%error, "CRI server failed");
+        }
+    }))
+}
+
+/// Binds by a path that is short enough for a socket, however long the directory's is.
+fn bind(dir: &Path) -> io::Result<UnixListener> {
+    let dir = File::open(dir)?;
+    let path = format!("/proc/self/fd/{}/{SOCKET}", dir.as_raw_fd());
+    let _none = fs::remove_file(&path);
+    let listener = UnixListener::bind(&path)?;
+    fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+    Ok(listener)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_socket_is_its_owners_and_replaces_a_stale_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = folder.path().join("long".repeat(40));
+        fs::create_dir(&dir).unwrap();
+        drop(bind(&dir).unwrap());
+        let _listener = bind(&dir).unwrap();
+        assert_eq!(fs::metadata(dir.join(SOCKET)).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+}

@@ -1,0 +1,126 @@
+//! A node's images: how it gets to registries, its folder `images/`, and the socket of `cluster image`.
+
+#[doc(hidden)]
+pub mod protocol;
+mod server;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use futures::future::{BoxFuture, FutureExt, join};
+use kube_cluster_compose::Failure;
+use kube_node::image::{CredentialProviders, ImportFolder, RegistryAccess};
+use kube_node::runtime::embedded::EmbeddedRuntime;
+use kube_node::seam::{NetworkPlugin, Runtime};
+use serde::{Deserialize, Serialize};
+
+use super::{cri, open_embedded_with};
+use crate::host;
+use crate::reach::proxy::proxies;
+
+/// The default of `--private-registry`, in the data folder.
+const REGISTRIES: &str = "registries.yaml";
+
+/// How a node gets to registries.
+#[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[command(about = None, long_about = None)]
+#[non_exhaustive]
+pub struct ImageFlags {
+    /// Mirrors, credentials and certificates of registries, in the format of k3s; edits count from the next pull [default: registries.yaml in
+    /// the data folder].
+    #[arg(long, value_parser = host::absolute, value_name = "FILE")]
+    pub private_registry: Option<PathBuf>,
+    /// A CredentialProviderConfig, or a folder of them: plugins that are asked for the credentials of registries.
+    #[arg(long, requires = "image_credential_provider_bin_dir", value_parser = host::absolute, value_name = "PATH")]
+    pub image_credential_provider_config: Option<PathBuf>,
+    /// The folder of those plugins.
+    #[arg(long, value_parser = host::absolute, value_name = "DIR")]
+    pub image_credential_provider_bin_dir: Option<PathBuf>,
+}
+
+impl ImageFlags {
+    /// These flags, with `earlier` ones for those that are not given.
+    #[doc(hidden)]
+    pub fn or(&self, earlier: Self) -> Self {
+        let given = self.clone();
+        Self {
+            private_registry: given.private_registry.or(earlier.private_registry),
+            image_credential_provider_config: given
+                .image_credential_provider_config
+                .or(earlier.image_credential_provider_config),
+            image_credential_provider_bin_dir: given
+                .image_credential_provider_bin_dir
+                .or(earlier.image_credential_provider_bin_dir),
+        }
+    }
+
+    /// The embedded runtime over `dir` with its registries, and the work that imports `images/` and serves `cluster image` and CRI. That never ends, and
+    /// has to run before pods get images that are missing.
+    ///
+    /// # Errors
+    /// If a file that the flags name is missing or invalid; as [`open_embedded_with`].
+    pub async fn open_embedded(
+        &self,
+        dir: &Path,
+        network: Arc<dyn NetworkPlugin>,
+    ) -> Result<(EmbeddedRuntime, BoxFuture<'static, ()>), Failure> {
+        let (runtime, images) = self.open_without_cri(dir, network).await?;
+        let cri = cri::listen(dir, cri::server(dir, &runtime)).await?;
+        Ok((runtime, join(images, cri).map(drop).boxed()))
+    }
+
+    #[doc(hidden)]
+    pub async fn open_without_cri(
+        &self,
+        dir: &Path,
+        network: Arc<dyn NetworkPlugin>,
+    ) -> Result<(EmbeddedRuntime, BoxFuture<'static, ()>), Failure> {
+        let access = self.access(dir)?;
+        let folder = ImportFolder::claim(dir)?;
+        let runtime = open_embedded_with(dir, network).await?;
+        runtime.image_store().set_registry_access(access);
+        let serving = server::listen(dir, runtime.images(), Some(runtime.image_store().clone()))?;
+        let work = join(folder.watch(runtime.image_store()), serving).map(drop).boxed();
+        Ok((runtime, work))
+    }
+
+    /// The work that serves `cluster image` for a CRI runtime, which pulls and imports by itself. It never ends.
+    ///
+    /// # Errors
+    /// With `--private-registry`.
+    pub fn beside_cri(&self, dir: &Path, runtime: &dyn Runtime) -> Result<BoxFuture<'static, ()>, Failure> {
+        const OWN: &str = "a CRI runtime has its own settings for registries, as containerd's hosts.toml";
+        if self.private_registry.is_some() {
+            return Err(format!("--private-registry is for the embedded runtime: {OWN}").into());
+        }
+        if dir.join(REGISTRIES).exists() {
+            tracing::warn!("{} has no effect: {OWN}", dir.join(REGISTRIES).display());
+        }
+        server::listen(dir, runtime.images(), None)
+    }
+
+    fn access(&self, dir: &Path) -> Result<RegistryAccess, Failure> {
+        if let Some(file) = &self.private_registry {
+            std::fs::metadata(file)
+                .map_err(|error| format!("--private-registry {}: {error}", file.display()))?;
+        }
+        let mut access = RegistryAccess::default();
+        access.registries_file = Some(self.private_registry.clone().unwrap_or_else(|| dir.join(REGISTRIES)));
+        access.proxies = proxies().clone();
+        access.validate()?;
+        Ok(access)
+    }
+
+    /// The credential provider plugins that the flags name.
+    ///
+    /// # Errors
+    /// If their configuration is invalid, or a program is missing.
+    pub fn credential_providers(&self) -> Result<CredentialProviders, Failure> {
+        match (&self.image_credential_provider_config, &self.image_credential_provider_bin_dir) {
+            (Some(config), Some(bin_dir)) => Ok(CredentialProviders::load(config, bin_dir)?),
+            _ => Ok(CredentialProviders::default()),
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! What the command line says, and with what it is combined.
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser};
+use jiff::SignedDuration;
+use kube_cluster_compose::Failure;
+use kube_ctrl::leader::LeaderConfig;
+use kube_sched::framework::Registry;
+use kube_sched::plugins::DynamicResources;
+use kube_sched::{LeaderElection, Settings};
+
+use super::gates::Gates;
+use crate::serving_flags::{IGNORED, ServingFlags};
+use crate::{client, stock_flags};
+
+/// Assigns pods to nodes.
+#[derive(Parser)]
+#[command(name = "kube-scheduler", version)]
+pub struct Flags {
+    /// A KubeSchedulerConfiguration, YAML or JSON.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Write the configuration with its defaults to this file and exit.
+    #[arg(long, value_name = "FILE")]
+    pub(super) write_config_to: Option<PathBuf>,
+    /// The address of the API server, instead of the kubeconfig's.
+    #[arg(long, value_name = "URL")]
+    master: Option<String>,
+    #[command(flatten)]
+    pub(super) serving: ServingFlags,
+    /// Feature gates, as `Name=true`.
+    #[arg(long, value_delimiter = ',', value_name = "NAME=BOOL")]
+    feature_gates: Vec<String>,
+    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
+    #[arg(long, short, value_name = "LEVEL")]
+    v: Option<u8>,
+    #[command(flatten)]
+    election: ElectionFlags,
+    #[command(flatten)]
+    deprecated: DeprecatedFlags,
+}
+
+#[derive(Args)]
+struct ElectionFlags {
+    /// Enable leader election [default: true].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    leader_elect: Option<bool>,
+    /// How long candidates wait after the last observed renewal before they take over the lease [default: 15s].
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true)]
+    leader_elect_lease_duration: Option<SignedDuration>,
+    /// How long the leader tries to renew before it gives up [default: 10s].
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true)]
+    leader_elect_renew_deadline: Option<SignedDuration>,
+    /// The interval between attempts to acquire or renew the lease [default: 2s].
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true)]
+    leader_elect_retry_period: Option<SignedDuration>,
+    /// The lease's name [default: kube-scheduler].
+    #[arg(long, value_name = "NAME")]
+    leader_elect_resource_name: Option<String>,
+    /// The lease's namespace [default: kube-system].
+    #[arg(long, value_name = "NAMESPACE")]
+    leader_elect_resource_namespace: Option<String>,
+    /// The kind of lock; leases is the only one.
+    #[arg(long, default_value = "leases", value_parser = ["leases"])]
+    leader_elect_resource_lock: String,
+}
+
+/// As upstream's, which counts them only without a configuration file.
+#[derive(Args)]
+struct DeprecatedFlags {
+    /// The kubeconfig to reach the API server with. Not used with a --config that names its own.
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// Requests per second of upstream's client; ours leaves it to the server to limit them. Not used with --config.
+    #[arg(long, value_name = "NUMBER")]
+    kube_api_qps: Option<f32>,
+    /// Requests that upstream's client may send at once above that rate. Not used with --config.
+    #[arg(long, value_name = "NUMBER")]
+    kube_api_burst: Option<i32>,
+    /// How long a pod may stay unschedulable before it is tried again anyway.
+    #[arg(long, value_name = "DURATION", default_value = "5m")]
+    pod_max_in_unschedulable_pods_duration: SignedDuration,
+}
+
+impl Flags {
+    /// Reads the command line; says on stderr which flags have no effect.
+    ///
+    /// # Errors
+    /// As clap has them, among them the wish for help.
+    pub(super) fn read() -> Result<Self, clap::Error> {
+        stock_flags::read(IGNORED)
+    }
+
+    /// The log level in the subscriber's words.
+    pub(super) fn level(&self) -> Option<&'static str> {
+        stock_flags::level(self.v)
+    }
+
+    /// What the file says, or the deprecated flags without one, with what the other flags say.
+    pub fn settings(&self, plugins: Registry) -> Result<Settings, Failure> {
+        let registry = self.with_gates(plugins)?;
+        let mut settings = match &self.config {
+            Some(path) => {
+                let text = std::fs::read_to_string(path)
+                    .map_err(|error| format!("open {}: {error}", path.display()))?;
+                Settings::from_yaml(&text, &registry)?
+            }
+            None => {
+                let mut settings = Settings::from_yaml(EMPTY, &registry)?;
+                let (flags, connection) = (&self.deprecated, &mut settings.client_connection);
+                connection.kubeconfig.clone_from(&flags.kubeconfig);
+                connection.qps = flags.kube_api_qps.unwrap_or(connection.qps);
+                connection.burst = flags.kube_api_burst.unwrap_or(connection.burst);
+                settings
+            }
+        };
+        self.election.apply(&mut settings.leader_election)?;
+        let stay = self.deprecated.pod_max_in_unschedulable_pods_duration;
+        settings.scheduler.queue.max_unschedulable = stay.unsigned_abs();
+        Ok(settings)
+    }
+
+    /// The plugins, with the features that are turned on.
+    fn with_gates(&self, mut registry: Registry) -> Result<Registry, Failure> {
+        let gates = Gates::parse(&self.feature_gates)?;
+        if self.feature_gates.is_empty() {
+            // Whatever the caller has under this name stays.
+            return Ok(registry);
+        }
+        registry.register(DynamicResources::NAME, move |args| {
+            Ok(std::sync::Arc::new(DynamicResources::from_args(&gates.extend(args))?))
+        });
+        Ok(registry)
+    }
+
+    /// A client of the API server that the settings name, or of the cluster that this process runs in.
+    pub(super) async fn client(&self, settings: &Settings) -> Result<kube::Client, Failure> {
+        let kubeconfig =
+            settings.client_connection.kubeconfig.as_ref().or(self.deprecated.kubeconfig.as_ref());
+        client::connect(kubeconfig.map(PathBuf::as_path), self.master.as_deref()).await
+    }
+}
+
+/// A document that says nothing.
+const EMPTY: &str = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
+
+impl ElectionFlags {
+    fn apply(&self, election: &mut LeaderElection) -> Result<(), Failure> {
+        let mut times = [
+            (&mut election.lease_duration, self.leader_elect_lease_duration),
+            (&mut election.renew_deadline, self.leader_elect_renew_deadline),
+            (&mut election.retry_period, self.leader_elect_retry_period),
+        ];
+        for (setting, flag) in &mut times {
+            if let Some(flag) = flag {
+                // A time that is not positive is refused by its name below.
+                **setting = std::time::Duration::try_from(*flag).unwrap_or_default();
+            }
+        }
+        election.leader_elect = self.leader_elect.unwrap_or(election.leader_elect);
+        if let Some(name) = &self.leader_elect_resource_name {
+            election.resource_name.clone_from(name);
+        }
+        if let Some(namespace) = &self.leader_elect_resource_namespace {
+            election.resource_namespace.clone_from(namespace);
+        }
+        Ok(election.validate()?)
+    }
+}
+
+/// The lease to hold, if one has to be held.
+pub(super) fn lease(settings: &LeaderElection) -> Option<LeaderConfig> {
+    settings.leader_elect.then(|| LeaderConfig {
+        namespace: settings.resource_namespace.clone(),
+        name: settings.resource_name.clone(),
+        lease_duration: settings.lease_duration,
+        renew_deadline: settings.renew_deadline,
+        retry_period: settings.retry_period,
+        ..LeaderConfig::default()
+    })
+}

@@ -1,0 +1,77 @@
+//! The program `kube-scheduler`, with whatever plugins its caller brings along: a copy of it needs one line.
+//!
+//! ```no_run
+//! use kube_sched::framework::Registry;
+//!
+//! fn main() -> std::process::ExitCode {
+//!     let registry = Registry::default();
+//!     // Here come `registry.register(…)` for plugins that a KubeSchedulerConfiguration names.
+//!     kube_cluster::cli::scheduler::main(registry)
+//! }
+//! ```
+
+mod flags;
+mod gates;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kube_cluster_compose::Failure;
+use kube_sched::framework::Registry as Plugins;
+use kube_sched::{Extender, Scheduler, Settings};
+use prometheus_client::registry::Registry;
+use tokio_util::sync::CancellationToken;
+
+use crate::health::{Check, Health, master};
+use crate::roles;
+
+#[doc(hidden)]
+pub use flags::Flags;
+
+/// The port that upstream serves on.
+#[doc(hidden)]
+pub const PORT: u16 = 10259;
+
+/// Runs the program with these plugins, as its command line says.
+pub fn main(plugins: Plugins) -> ExitCode {
+    let flags = match Flags::read() {
+        Ok(flags) => flags,
+        Err(error) => return crate::stock_flags::ended(&error),
+    };
+    roles::main_logging(flags.level(), |shutdown| async move {
+        let settings = flags.settings(plugins)?;
+        match &flags.write_config_to {
+            Some(path) => Ok(std::fs::write(path, settings.to_yaml()?)?),
+            None => run(flags, settings, shutdown).await,
+        }
+    })
+}
+
+async fn run(flags: Flags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
+    let client = flags.client(&settings).await?;
+    let gate = flags.serving.gate().await?;
+    let shown = settings.to_configz()?;
+    let mut metrics = Registry::default();
+    let mut config = settings.scheduler;
+    config.metrics.register(&mut metrics);
+    for extender in settings.extenders {
+        config.extenders.push(Extender::connect(extender).await?);
+    }
+    let lease = flags::lease(&settings.leader_election);
+    let leader = lease.is_some().then(|| master(&mut metrics, "kube-scheduler"));
+    let scheduler = Scheduler::new(client.clone(), config)?;
+    let (synced, leading) = (scheduler.ready(), Arc::new(AtomicBool::new(false)));
+    let leads = Arc::clone(&leading);
+    // Who waits for the lease does its work by waiting.
+    let synced = Check::new("sched-handler-sync", move || !leads.load(Ordering::Relaxed) || *synced.borrow());
+    let health = Health { ready: vec![synced], metrics: Arc::new(metrics), config: Some(shown.into()), gate };
+    let serving = flags.serving.serve(health, PORT, shutdown.clone());
+    let work = roles::lead_with(client, lease, shutdown, |token| async {
+        leading.store(true, Ordering::Relaxed);
+        leader.inspect(|leader| _ = leader.set(1));
+        scheduler.run(token).await;
+        Ok(())
+    });
+    roles::beside(work, serving).await
+}
