@@ -52,9 +52,16 @@ pub mod cli;
 
 #[cfg(feature = "backup")]
 pub use kube_cluster_backup as backup;
-pub use kube_cluster_compose::{Builder, Cluster, Error, Node, Result, certificates, kubelets, volumes};
+pub use kube_cluster_compose::{
+    Assembly, Builder, Cluster, Dns, Error, Failure, NetworkPolicies, Node, Result, RunningNode, Startup,
+    Supervisor, certificates, kubelets, volumes, wrap,
+};
+#[cfg(feature = "ingress")]
+pub use kube_cluster_compose::{Ingress, ingress};
 #[cfg(feature = "testing")]
 pub use kube_cluster_compose::{testing, testing::TestCluster};
+#[cfg(feature = "machine")]
+pub use kube_cluster_machine as machine;
 pub use {k8s_openapi, kube, kube_api, kube_ctrl, kube_netproxy, kube_node, kube_sched, kube_store};
 
 #[cfg(doctest)]

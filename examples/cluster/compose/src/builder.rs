@@ -1,25 +1,28 @@
 //! What a cluster is made of.
 
+mod startup;
+
 use std::fmt;
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::BoxFuture;
 use kube_api::admission::{Admission, Webhook};
-use kube_api::auth::AuthorizationMode;
-use kube_api::kinds::{Kind, Kinds};
+use kube_api::kinds::Kind;
 use kube_api::node::NodeConnector;
-use kube_api::{ApiServer, Clock, Level};
+use kube_api::{Clock, Level};
 use kube_ctrl::ControllerManager;
 use kube_ctrl::runner::{Informers, Reconcile};
 use kube_sched::framework::Plugin;
-use kube_store::{MemoryStore, Store};
+use kube_store::Store;
 
-use crate::clients::{ADMIN_ACCOUNT, Clients, Transport};
-use crate::kubelets::{Agents, Elsewhere};
-use crate::working::Roles;
-use crate::{Cluster, Error, Node, Result, clients, node, volumes};
+use crate::clients::{ADMIN_ACCOUNT, Transport};
+use crate::{Cluster, Dns, Failure, Node, Result, Supervisor};
 
-type Change<T> = Box<dyn FnOnce(T) -> T + Send>;
+pub use startup::Startup;
+
+pub(crate) type Change<T> = Box<dyn FnOnce(T) -> T + Send>;
+type ApiChange =
+    Box<dyn FnOnce(kube_api::Builder) -> BoxFuture<'static, Result<kube_api::Builder, Failure>> + Send>;
 
 /// Builds a [`Cluster`]. By default that is an API server over memory with all controllers, the scheduler and no node.
 #[must_use]
@@ -29,7 +32,7 @@ pub struct Builder {
     pub(crate) clock: Option<Clock>,
     pub(crate) seed: Option<u64>,
     api: kube_api::Config,
-    api_server: Vec<Change<kube_api::Builder>>,
+    api_server: Vec<ApiChange>,
     kinds: Vec<Kind>,
     connector: Option<Arc<dyn NodeConnector>>,
     controllers: kube_ctrl::Config,
@@ -42,6 +45,12 @@ pub struct Builder {
     /// For how many numbered nodes claims are provisioned.
     pub(crate) provisioned: usize,
     privileged: bool,
+    supervisor: Option<Supervisor>,
+    dns: Option<Dns>,
+    #[cfg(feature = "ingress")]
+    ingress: Option<crate::Ingress>,
+    network_policies: bool,
+    metrics_api: bool,
     pub(crate) transport: Option<Change<Transport>>,
 }
 
@@ -75,10 +84,18 @@ impl Builder {
 
     /// Changes whatever else the API server's own builder has: authentication, authorizers, audit, encryption.
     pub fn api_server(
-        mut self,
+        self,
         change: impl FnOnce(kube_api::Builder) -> kube_api::Builder + Send + 'static,
     ) -> Self {
-        self.api_server.push(Box::new(change));
+        self.try_api_server(|api| std::future::ready(Ok(change(api))))
+    }
+
+    /// [`api_server`](Self::api_server) for a change that reads files or may fail. An error stops the start.
+    pub fn try_api_server<F>(mut self, change: impl FnOnce(kube_api::Builder) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Result<kube_api::Builder, Failure>> + Send + 'static,
+    {
+        self.api_server.push(Box::new(|api| Box::pin(change(api))));
         self
     }
 
@@ -175,55 +192,52 @@ impl Builder {
     }
 }
 
+/// Add-ons. None runs by default.
 impl Builder {
+    /// Runs cluster DNS, and points the pods of every node at it.
+    pub fn dns(self, dns: Dns) -> Self {
+        Self { dns: Some(dns), ..self }
+    }
+
+    /// Serves Ingresses and Gateways. Their statuses get the addresses of the first [node](Self::node).
+    #[cfg(feature = "ingress")]
+    pub fn ingress(self, ingress: crate::Ingress) -> Self {
+        Self { ingress: Some(ingress), ..self }
+    }
+
+    /// Enforces NetworkPolicies on every node that has a [dataplane](Node::dataplane). To hold new pods back until their policies are
+    /// in force, use [`NetworkPolicies::guard`](crate::NetworkPolicies::guard) and [`Node::network_policies`].
+    pub fn network_policies(self) -> Self {
+        Self { network_policies: true, ..self }
+    }
+
+    /// Serves `metrics.k8s.io` from the kubelets' metrics, for `kubectl top` and autoscalers.
+    pub fn metrics_api(self) -> Self {
+        Self { metrics_api: true, ..self }
+    }
+}
+
+impl Builder {
+    /// Runs the components under a supervisor that has other tasks too. The cluster then stops with that, and not when it is dropped.
+    pub fn supervisor(self, supervisor: Supervisor) -> Self {
+        Self { supervisor: Some(supervisor), ..self }
+    }
+
     /// Starts every component, and returns when all are ready. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Component`] names the one that did not start; the others are stopped.
+    /// [`Error::Component`](crate::Error::Component) names the one that did not start; the others are stopped.
     pub fn start(self) -> BoxFuture<'static, Result<Cluster>> {
         // An async function is compiled wherever it is polled; boxed, it is compiled here.
-        Box::pin(self.start_all())
+        Box::pin(async move { self.start_api_server().await?.finish().await })
     }
 
-    async fn start_all(mut self) -> Result<Cluster> {
-        let cluster = self.start_api().await?;
-        if !self.no_controllers {
-            if self.provisioned > 0 {
-                volumes::create_class(&cluster.admin()).await?;
-                let nodes = Vec::from_iter((1..=self.provisioned).map(node::numbered_name));
-                self = self.controller(|informers| volumes::in_memory(informers, nodes));
-            }
-            let change = |manager| self.manager.into_iter().fold(manager, |manager, change| change(manager));
-            cluster.start_controllers(self.controllers, change).await?;
-        }
-        if !self.no_scheduler {
-            cluster.start_scheduler(self.scheduler).await?;
-        }
-        let simulated = (1..=self.simulated).map(|n| Node::numbered(n, node::fake_runtime(cluster.clock())));
-        try_join_all(self.nodes.into_iter().chain(simulated).map(|node| cluster.add_node(node))).await?;
-        Ok(cluster)
-    }
-
-    async fn start_api(&mut self) -> Result<Cluster> {
-        let store = self.store.take().unwrap_or_else(|| Arc::new(MemoryStore::new()));
-        let (clock, seed) = (self.clock.unwrap_or(self.api.clock), self.seed.or(self.api.seed));
-        let config = kube_api::Config { clock, seed, ..self.api.clone() };
-        let mut api = ApiServer::builder(store.clone()).config(config);
-        if !self.kinds.is_empty() {
-            let own = Vec::from_iter(self.kinds.drain(..).map(Arc::new));
-            api = api.kinds_at(move |level| {
-                Ok(Arc::new(Kinds::new(Kinds::at(level).iter().chain(&own).cloned())))
-            });
-        }
-        let api = api.authorization([AuthorizationMode::Node, AuthorizationMode::Rbac]);
-        let api = self.api_server.drain(..).fold(api, |api, change| change(api));
-        let (kubelets, roles) = (Arc::new(Agents::new(Elsewhere(self.connector.take()))), Roles::default());
-        let api = roles.list_in(api.node_connector(kubelets.clone()));
-        let api = api.build().await.map_err(Error::of("kube-apiserver"))?;
-        let direct = clients::direct(api.clone());
-        let transport = self.transport.take().into_iter().fold(direct, |transport, wrap| wrap(transport));
-        let clients = Clients { transport, privileged: self.privileged };
-        Ok(Cluster::new(api, store, clients, (kubelets, roles), (clock, seed)))
+    /// Starts only the API server, for a caller that acts between the components' starts.
+    ///
+    /// # Errors
+    /// If the API server does not start.
+    pub fn start_api_server(self) -> BoxFuture<'static, Result<Startup>> {
+        Box::pin(Startup::new(self))
     }
 }
 

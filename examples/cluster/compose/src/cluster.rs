@@ -1,43 +1,44 @@
 //! A running cluster.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use futures::FutureExt;
 use futures::future::BoxFuture;
 use kube::Client;
 use kube_api::{ApiServer, Clock, User};
 use kube_ctrl::ControllerManager;
-use kube_netproxy::Proxy;
-use kube_node::Agent;
-use kube_node::server::Allowed;
 use kube_sched::Scheduler;
 use kube_store::Store;
-use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tokio_util::task::TaskTracker;
 
-use crate::clients::Clients;
+use crate::clients::Transport;
 use crate::kubelets::{Agents, Elsewhere};
 use crate::working::Roles;
-use crate::{Builder, Error, Node, Result, clients};
+use crate::{Assembly, Builder, Error, NetworkPolicies, Node, Result, clients};
 
 /// A cluster in this process. Cheap to clone; it stops when the last clone is dropped.
 #[derive(Clone)]
 pub struct Cluster {
-    api: ApiServer,
-    store: Arc<dyn Store>,
-    pub(crate) clients: Clients,
-    kubelets: Arc<Agents<Elsewhere>>,
-    roles: Roles,
-    clock: Clock,
-    seed: Option<u64>,
-    tasks: TaskTracker,
-    /// The first error of a component.
-    failure: Arc<Mutex<Option<Error>>>,
-    pub(crate) shutdown: CancellationToken,
-    _stop: Arc<DropGuard>,
+    pub(crate) api: ApiServer,
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) assembly: Assembly,
+    pub(crate) transport: Transport,
+    pub(crate) kubelets: Arc<Agents<Elsewhere>>,
+    pub(crate) roles: Roles,
+    pub(crate) seed: Option<u64>,
+    pub(crate) node_defaults: NodeDefaults,
+    pub(crate) addon_roles: Arc<OnceCell<()>>,
+    /// `None` with a supervisor of the caller's.
+    pub(crate) _stop: Option<Arc<DropGuard>>,
+}
+
+/// What the builder has decided for every node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct NodeDefaults {
+    pub(crate) cluster_dns: Option<IpAddr>,
+    pub(crate) network_policies: bool,
 }
 
 impl Cluster {
@@ -46,16 +47,9 @@ impl Cluster {
         Builder::default()
     }
 
-    pub(crate) fn new(
-        api: ApiServer,
-        store: Arc<dyn Store>,
-        clients: Clients,
-        (kubelets, roles): (Arc<Agents<Elsewhere>>, Roles),
-        (clock, seed): (Clock, Option<u64>),
-    ) -> Self {
-        let (tasks, failure, shutdown) = (TaskTracker::new(), Arc::default(), CancellationToken::new());
-        let _stop = Arc::new(shutdown.clone().drop_guard());
-        Self { api, store, clients, kubelets, roles, clock, seed, tasks, failure, shutdown, _stop }
+    /// Starts further components in this cluster.
+    pub fn assembly(&self) -> &Assembly {
+        &self.assembly
     }
 
     /// The API server, a `tower::Service`.
@@ -70,7 +64,7 @@ impl Cluster {
 
     /// The wall clock of every component.
     pub fn clock(&self) -> Clock {
-        self.clock
+        self.assembly.clock
     }
 
     /// A client of a cluster administrator.
@@ -80,12 +74,7 @@ impl Cluster {
 
     /// A client of this user, with the permissions that RBAC gives it.
     pub fn client_as(&self, user: User) -> Client {
-        self.clients.client(user, "kube-cluster")
-    }
-
-    #[doc(hidden)]
-    pub fn client_of(&self, user: User, program: &str) -> Client {
-        self.clients.client(user, program)
+        clients::in_process(self.transport.clone(), user, "kube-cluster")
     }
 
     /// A client of a ServiceAccount, which need not exist.
@@ -98,10 +87,7 @@ impl Cluster {
     /// # Errors
     /// That of the first component that failed, for the first caller.
     pub async fn wait(&self) -> Result<()> {
-        self.shutdown.cancelled().await;
-        self.tasks.close();
-        self.tasks.wait().await;
-        self.failure.lock().take().map_or(Ok(()), Err)
+        self.assembly.supervisor.wait().await
     }
 
     /// Stops every component and waits for it. Containers keep running, as they do when a kubelet ends.
@@ -109,8 +95,7 @@ impl Cluster {
     /// # Errors
     /// That of a component that has failed.
     pub async fn stop(&self) -> Result<()> {
-        self.shutdown.cancel();
-        self.wait().await
+        self.assembly.supervisor.stop().await
     }
 }
 
@@ -126,15 +111,20 @@ impl Cluster {
         change: impl FnOnce(ControllerManager) -> ControllerManager,
     ) -> Result<()> {
         const NAME: &str = "kube-controller-manager";
-        let config =
-            kube_ctrl::Config { clock: self.clock, seed: self.seed.unwrap_or(config.seed), ..config };
-        let (manager, clients) =
-            (ControllerManager::new(self.clients.system(NAME), config), self.clients.clone());
+        let config = kube_ctrl::Config {
+            clock: self.assembly.clock,
+            seed: self.seed.unwrap_or(config.seed),
+            ..config
+        };
+        let (manager, clients) = (
+            ControllerManager::new(self.assembly.clients.system(NAME), config),
+            self.assembly.clients.clone(),
+        );
         let manager = change(manager.acting_as(move |account| clients.controller(account)));
         let ready = manager.ready();
         self.roles.controllers.begin(ready.clone());
-        self.spawn(NAME, manager.run(self.shutdown.clone()).map(|ended| Ok(ended?)).boxed());
-        self.until(NAME, ready, |ready| *ready).await
+        self.assembly.supervisor.spawn(NAME, manager.run(self.assembly.supervisor.shutdown()));
+        self.until_ready(NAME, ready).await
     }
 
     /// Starts a scheduler; the receiver says whether it is ready.
@@ -143,16 +133,20 @@ impl Cluster {
     /// If the settings are wrong.
     pub async fn start_scheduler(&self, config: kube_sched::Config) -> Result<watch::Receiver<bool>> {
         const NAME: &str = "kube-scheduler";
-        let config =
-            kube_sched::Config { clock: self.clock, seed: self.seed.unwrap_or(config.seed), ..config };
-        let scheduler = Scheduler::new(self.clients.system(NAME), config).map_err(Error::of(NAME))?;
+        let config = kube_sched::Config {
+            clock: self.assembly.clock,
+            seed: self.seed.unwrap_or(config.seed),
+            ..config
+        };
+        let scheduler =
+            Scheduler::new(self.assembly.clients.system(NAME), config).map_err(Error::of(NAME))?;
         let ready = scheduler.ready();
         self.roles.scheduler.begin(ready.clone());
-        self.spawn(NAME, scheduler.run(self.shutdown.clone()).map(Ok).boxed());
-        self.until(NAME, ready.clone(), |ready| *ready).await.map(|()| ready)
+        self.assembly.supervisor.spawn_infallible(NAME, scheduler.run(self.assembly.supervisor.shutdown()));
+        self.until_ready(NAME, ready.clone()).await.map(|()| ready)
     }
 
-    /// Starts a node. Cancelling the token stops its kubelet and its kube-proxy, and leaves its Node object.
+    /// Starts a node. Cancelling the token stops its kubelet and its network components, and leaves its Node object.
     ///
     /// # Errors
     /// If its settings are wrong.
@@ -160,49 +154,37 @@ impl Cluster {
         Box::pin(self.start_node(node))
     }
 
-    async fn start_node(&self, node: Node) -> Result<CancellationToken> {
-        let Node { runtime, mut config, storage, proxy } = node;
-        let (name, stop) = (config.node_name.clone(), self.shutdown.child_token());
-        if let Some((dataplane, proxy)) = proxy {
-            let config =
-                kube_netproxy::Config { node_name: name.clone(), node_ips: config.node_ips.clone(), ..proxy };
-            let proxy = Proxy::new(self.clients.system("kube-proxy"), dataplane, config).with_node();
-            let status = proxy.status();
-            self.spawn("kube-proxy", proxy.run(stop.clone()).map(|ended| Ok(ended?)).boxed());
-            self.until("kube-proxy", status, |status| status.ready).await?;
+    async fn start_node(&self, mut node: Node) -> Result<CancellationToken> {
+        node.config.seed ^= self.seed.unwrap_or_default();
+        if node.config.cluster_dns.is_empty() {
+            node.config.cluster_dns.extend(self.node_defaults.cluster_dns);
         }
-        config.seed ^= self.seed.unwrap_or_default();
-        let agent = Agent::new(self.clients.kubelet(&name), runtime, storage, self.clock, config);
-        let agent = agent.map_err(Error::of("kubelet"))?;
-        self.kubelets.add(&name, agent.server(Allowed::default())).await;
-        let ready = agent.ready();
-        self.spawn("kubelet", agent.run(stop.clone()).map(Ok).boxed());
-        self.until("kubelet", ready, |ready| *ready).await.map(|()| stop)
+        if self.node_defaults.network_policies && node.policies.is_none() {
+            node.policies = node.proxy.as_ref().map(|(dataplane, _)| NetworkPolicies::new(dataplane.clone()));
+        }
+        if node.policies.is_some() || node.dns.is_some() {
+            self.grant_addon_roles().await;
+        }
+        let name = node.config.node_name.clone();
+        let node = self.assembly.start_node(node)?;
+        self.kubelets.add(&name, node.server).await;
+        for (component, ready) in node.network.into_iter().chain([("kubelet", node.ready)]) {
+            self.until_ready(component, ready).await?;
+        }
+        Ok(node.stop)
     }
 
-    /// Runs a component; its error or panic stops the cluster.
-    pub(crate) fn spawn(
-        &self,
-        component: &'static str,
-        work: BoxFuture<'static, Result<(), Box<dyn std::error::Error + Send + Sync>>>,
-    ) {
-        let (failure, shutdown) = (self.failure.clone(), self.shutdown.clone());
-        self.tasks.spawn(async move {
-            if let Err(source) = tokio::spawn(work).await.unwrap_or_else(|panic| Err(panic.into())) {
-                failure.lock().get_or_insert(Error::Component { component, source });
-                shutdown.cancel();
-            }
-        });
+    pub(crate) async fn grant_addon_roles(&self) {
+        self.addon_roles.get_or_init(|| self.assembly.grant_addon_roles()).await;
     }
 
-    async fn until<T>(
+    pub(crate) async fn until_ready(
         &self,
         component: &'static str,
-        mut state: watch::Receiver<T>,
-        is_ready: fn(&T) -> bool,
+        mut ready: watch::Receiver<bool>,
     ) -> Result<()> {
-        let ready = async { state.wait_for(is_ready).await.is_ok() };
-        if self.shutdown.run_until_cancelled(ready).await == Some(true) {
+        let ready = async { ready.wait_for(|ready| *ready).await.is_ok() };
+        if self.assembly.supervisor.shutdown().run_until_cancelled(ready).await == Some(true) {
             return Ok(());
         }
         self.stop().await?;

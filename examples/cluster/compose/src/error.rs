@@ -51,3 +51,22 @@ impl fmt::Debug for Error {
         fmt::Display::fmt(self, f)
     }
 }
+
+/// An error with its causes in one line, each said once.
+pub fn explained(error: &(dyn std::error::Error + 'static)) -> String {
+    let (mut text, mut next) = (String::new(), Some(error));
+    while let Some(cause) = next {
+        next = cause.source();
+        let said = match cause.downcast_ref::<kube::Error>() {
+            Some(kube::Error::Api(status)) => status.message.clone(),
+            // What comes next says it without the name of a type.
+            Some(kube::Error::Service(_)) => continue,
+            _ => cause.to_string(),
+        };
+        if !text.contains(&said) {
+            text.push_str(if text.is_empty() { "" } else { ": " });
+            text.push_str(&said);
+        }
+    }
+    text
+}

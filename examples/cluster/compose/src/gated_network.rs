@@ -7,11 +7,12 @@ use ipnet::IpNet;
 use kube_netproxy::policy::{Gate, NewPod};
 use kube_node::seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, SandboxId};
 use kube_node::{Error, Result};
+use tokio::sync::watch;
 
 /// Another pod network, whose [`add`](NetworkPlugin::add) also waits at a gate.
 pub struct GatedNetwork {
     network: Arc<dyn NetworkPlugin>,
-    gate: Gate,
+    gate: watch::Receiver<Option<Gate>>,
 }
 
 impl std::fmt::Debug for GatedNetwork {
@@ -23,6 +24,11 @@ impl std::fmt::Debug for GatedNetwork {
 impl GatedNetwork {
     /// Puts a gate behind a network.
     pub fn new(network: Arc<dyn NetworkPlugin>, gate: Gate) -> Self {
+        Self::deferred(network, watch::channel(Some(gate)).1)
+    }
+
+    /// With a gate that comes later. Until then no pod is added.
+    pub(crate) fn deferred(network: Arc<dyn NetworkPlugin>, gate: watch::Receiver<Option<Gate>>) -> Self {
         Self { network, gate }
     }
 }
@@ -34,6 +40,12 @@ impl NetworkPlugin for GatedNetwork {
     }
 
     async fn add(&self, pod: &PodNetwork) -> Result<NetworkStatus> {
+        let unavailable = |reason| Error::Unavailable { what: "pod network", reason };
+        let gate = self
+            .gate
+            .borrow()
+            .clone()
+            .ok_or_else(|| unavailable("network policies are not enforced yet".to_owned()))?;
         let status = self.network.add(pod).await?;
         let new = NewPod {
             namespace: pod.pod.namespace.clone(),
@@ -42,8 +54,7 @@ impl NetworkPlugin for GatedNetwork {
             ips: status.ips.iter().map(IpNet::addr).collect(),
         };
         // Nothing runs in the pod before this returns, so that nothing has been sent or received.
-        let admitted = self.gate.admit(new).await;
-        admitted.map_err(|error| Error::Unavailable { what: "pod network", reason: error.to_string() })?;
+        gate.admit(new).await.map_err(|error| unavailable(error.to_string()))?;
         Ok(status)
     }
 

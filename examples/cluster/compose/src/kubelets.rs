@@ -1,4 +1,4 @@
-//! How the API server reaches kubelets in its own process, and the metrics API.
+//! How the API server reaches kubelets, and the metrics API.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -11,13 +11,19 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use kube_api::Body;
+use kube::Client;
 use kube_api::node::{Connection, NodeAddress, NodeConnector};
+use kube_api::serve::{ClientCertificate, ServeConfig, serve};
+use kube_api::{ApiServer, Body, User};
 use kube_ctrl_metrics::MetricsServer;
 use kube_node::KubeletServer;
 use kube_node::server::Peer;
+use tokio::net::TcpListener;
 use tokio::sync::RwLock;
+use tokio_util::sync::CancellationToken;
 use tower::{Service, ServiceExt};
+
+use crate::rbac;
 
 /// Bytes that wait between the API server and an agent.
 const BUFFER: usize = 64 << 10;
@@ -49,6 +55,35 @@ pub fn measurements(
     ServiceExt::<Request<Body>>::map_response(metrics.clone(), |answer: Response<kube_ctrl_metrics::Body>| {
         answer.map(|body| Body::from(body.into_inner().unwrap_or_default()))
     })
+}
+
+/// Makes `api` answer `metrics.k8s.io`, and returns the loop that scrapes the kubelets for it until `shutdown`. That needs the roles of
+/// [`rbac::grant_metrics`].
+pub async fn serve_metrics(
+    api: &ApiServer,
+    shutdown: CancellationToken,
+) -> impl Future<Output = ()> + Send + use<> {
+    let metrics = MetricsServer::new(kube_ctrl_metrics::Config::default());
+    api.add_fallback("metrics.k8s.io", "v1beta1", measurements(&metrics)).await;
+    let scraper = api.as_user(User::new(rbac::METRICS_ACCOUNT, ["system:authenticated"]));
+    metrics.run(Client::new(scraper, "default"), shutdown)
+}
+
+/// Serves a kubelet's API until `shutdown`, to the clients whose certificates `tls` accepts.
+pub fn serve_tls(
+    server: KubeletServer,
+    listener: TcpListener,
+    tls: Arc<rustls::ServerConfig>,
+    shutdown: CancellationToken,
+) -> impl Future<Output = ()> + Send {
+    let service = server.map_request(|mut request: Request<_>| {
+        if let Some(certificate) = request.extensions_mut().remove::<ClientCertificate>() {
+            let peer = Peer { user: certificate.common_name, groups: certificate.organizations };
+            request.extensions_mut().insert(peer);
+        }
+        request
+    });
+    serve(listener, tls, service, ServeConfig::default(), shutdown)
 }
 
 /// Who the API server is to an agent that asks for no certificate.

@@ -46,6 +46,29 @@ pub async fn put(api: &Api<DynamicObject>, object: Value) -> Result<(), Failure>
     Ok(())
 }
 
+/// Server-side apply as the manager `cluster`, unless the stored object already has all of this, so that it does not pass admission
+/// again. Further fields and list items are no reason to write: they may be those of a newer release on another machine.
+pub async fn apply(api: &Api<DynamicObject>, object: &Value) -> Result<(), Failure> {
+    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+    if !api.get_opt(name).await?.is_some_and(|stored| contains(&serde_json::json!(stored), object)) {
+        api.patch(name, &PatchParams::apply("cluster").force(), &Patch::Apply(object)).await?;
+    }
+    Ok(())
+}
+
+/// Whether `stored` has every field and list item of `wanted`. A rule counts only as it is, since a further field may narrow it.
+fn contains(stored: &Value, wanted: &Value) -> bool {
+    match (stored, wanted) {
+        (Value::Object(_), Value::Object(fields)) if !fields.contains_key("verbs") => {
+            fields.iter().all(|(name, wanted)| contains(&stored[name], wanted))
+        }
+        (Value::Array(stored), Value::Array(wanted)) => {
+            wanted.iter().all(|wanted| stored.iter().any(|stored| contains(stored, wanted)))
+        }
+        _ => stored == wanted,
+    }
+}
+
 /// Deletes the object of this name, if there is one of which `holds` is true.
 pub async fn delete_if(
     api: &Api<DynamicObject>,
@@ -79,5 +102,22 @@ mod tests {
         };
         assert!(has_default(&[class("false"), class("true")], "default"));
         assert!(!has_default(&[class("false")], "default") && !has_default(&[class("true")], "other"));
+    }
+
+    #[test]
+    fn rbac_object_is_rewritten_only_if_it_grants_less() {
+        let (pods, nodes): (Value, Value) =
+            ["pods", "nodes"].map(|resource| json!({"verbs": ["list"], "resources": [resource]})).into();
+        let mut narrowed = pods.clone();
+        narrowed["resourceNames"] = json!(["one"]);
+        let wanted = json!({"metadata": {"name": "a"}, "rules": [pods]});
+        for (rules, expected) in
+            [(json!([nodes, pods]), true), (json!([nodes]), false), (json!([narrowed]), false)]
+        {
+            assert_eq!(
+                contains(&json!({"metadata": {"name": "a", "uid": "1"}, "rules": rules}), &wanted),
+                expected
+            );
+        }
     }
 }

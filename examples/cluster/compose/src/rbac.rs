@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
-use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
-use kube::{Api, Client, Resource};
+use kube::api::{DeleteParams, DynamicObject, ListParams};
+use kube::Client;
 use serde_json::{Value, json};
 
 use crate::Failure;
+use crate::objects::{all, apply};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 /// How often it is looked whether a right counts.
@@ -160,7 +161,7 @@ pub async fn grant_metrics(admin: &Client) -> Result<(), Failure> {
     ];
     let role = json!({"apiVersion": format!("{GROUP}/v1"), "kind": "ClusterRole",
         "metadata": {"name": name, "labels": labels}, "rules": rules});
-    put(&all::<ClusterRole>(admin), name, role).await?;
+    apply(&all::<ClusterRole>(admin), &role).await?;
     let rules = [
         json!({"verbs": ["get", "list"], "apiGroups": [""], "resources": ["nodes", "pods"]}),
         json!({"verbs": ["get"], "apiGroups": [""], "resources": ["nodes/proxy"]}),
@@ -199,19 +200,27 @@ fn rule(verbs: &[&str], group: &str, resources: &[&str]) -> Value {
 }
 
 /// Gives `subject` a ClusterRole with these rules.
-#[doc(hidden)]
-pub async fn grant(admin: &Client, name: &str, rules: &[Value], subject: &Value) -> Result<(), Failure> {
+pub(crate) async fn grant(
+    admin: &Client,
+    name: &str,
+    rules: &[Value],
+    subject: &Value,
+) -> Result<(), Failure> {
     let role = json!({"apiVersion": format!("{GROUP}/v1"), "kind": "ClusterRole", "metadata": {"name": name}, "rules": rules});
-    put(&all::<ClusterRole>(admin), name, role).await?;
+    apply(&all::<ClusterRole>(admin), &role).await?;
     let role = json!({"apiGroup": GROUP, "kind": "ClusterRole", "name": name});
     let binding = json!({"apiVersion": format!("{GROUP}/v1"), "kind": "ClusterRoleBinding",
         "metadata": {"name": name}, "roleRef": role, "subjects": [subject]});
-    put(&all::<ClusterRoleBinding>(admin), name, binding).await
+    apply(&all::<ClusterRoleBinding>(admin), &binding).await
 }
 
 /// Waits until the server goes by what was granted, a few milliseconds.
-#[doc(hidden)]
-pub async fn until_allowed(admin: &Client, user: &str, verb: &str, resource: &str) -> Result<(), Failure> {
+pub(crate) async fn until_allowed(
+    admin: &Client,
+    user: &str,
+    verb: &str,
+    resource: &str,
+) -> Result<(), Failure> {
     let asked = json!({"user": user, "resourceAttributes": {"verb": verb, "resource": resource}});
     let review =
         json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": asked});
@@ -225,53 +234,4 @@ pub async fn until_allowed(admin: &Client, user: &str, verb: &str, resource: &st
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     Err(format!("{user} has no permission to {verb} {resource}").into())
-}
-
-fn all<K: Resource<DynamicType = ()>>(client: &Client) -> Api<DynamicObject> {
-    Api::all_with(client.clone(), &ApiResource::erase::<K>(&()))
-}
-
-/// Writes an RBAC object unless it already grants all of this. Further rules alone are no reason to write: they may be those of a
-/// newer release on another machine.
-async fn put(api: &Api<DynamicObject>, name: &str, object: Value) -> Result<(), Failure> {
-    match api.get_opt(name).await? {
-        None => _ = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?,
-        Some(stored) if contains(&json!(stored), &object) => {}
-        Some(_) => _ = api.patch(name, &PatchParams::default(), &Patch::Merge(object)).await?,
-    }
-    Ok(())
-}
-
-/// Whether `stored` has every field and list item of `wanted`. A rule counts only as it is, since a further field may narrow it.
-fn contains(stored: &Value, wanted: &Value) -> bool {
-    match (stored, wanted) {
-        (Value::Object(_), Value::Object(fields)) if !fields.contains_key("verbs") => {
-            fields.iter().all(|(name, wanted)| contains(&stored[name], wanted))
-        }
-        (Value::Array(stored), Value::Array(wanted)) => {
-            wanted.iter().all(|wanted| stored.iter().any(|stored| contains(stored, wanted)))
-        }
-        _ => stored == wanted,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rbac_object_is_rewritten_only_if_it_grants_less() {
-        let (pods, nodes) = (rule(&FOLLOW, "", &["pods"]), rule(&FOLLOW, "", &["nodes"]));
-        let mut narrowed = pods.clone();
-        narrowed["resourceNames"] = json!(["one"]);
-        let wanted = json!({"metadata": {"name": "a"}, "rules": [pods]});
-        for (rules, expected) in
-            [(json!([nodes, pods]), true), (json!([nodes]), false), (json!([narrowed]), false)]
-        {
-            assert_eq!(
-                contains(&json!({"metadata": {"name": "a", "uid": "1"}, "rules": rules}), &wanted),
-                expected
-            );
-        }
-    }
 }

@@ -3,7 +3,6 @@
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use futures::FutureExt;
 use kube_api::pki::{Pki, Subject, kubeconfig};
 use kube_api::serve::{ServeConfig, serve, tls_config};
 use tokio::net::TcpListener;
@@ -31,9 +30,10 @@ impl Cluster {
         // In the PKI's folder, which only its owner can enter: the file holds the administrator's key.
         let path = pki.dir().join("admin.kubeconfig");
         std::fs::write(&path, kubeconfig(&url, pki.ca_pem(), &admin, "kubernetes-admin"))?;
+        let supervisor = self.assembly.supervisor();
         let tls = tls_config(&server, pki.ca_pem())?;
-        let serving = serve(listener, tls, self.api().clone(), ServeConfig::default(), self.shutdown.clone());
-        self.spawn("kube-apiserver", serving.map(Ok).boxed());
+        let serving = serve(listener, tls, self.api().clone(), ServeConfig::default(), supervisor.shutdown());
+        supervisor.spawn_infallible("kube-apiserver", serving);
         Ok(path)
     }
 }

@@ -11,30 +11,33 @@ use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Client;
 use kube::api::{Patch, PatchParams};
 use kube_cluster_compose::{Failure, objects};
-use kube_cluster_programs::host;
 use kube_ctrl::certificates::ServingApprover;
 use kube_ctrl::runner::Informers;
 use serde_json::{Map, Value, json};
 
-use super::Flags;
-use super::built_in::BuiltIn;
+use crate::MachineConfig;
+use kube_cluster_compose::Assembly;
 
 /// In `kube-system`, with a key for each control plane node.
 pub(super) const CONFIG_MAP: &str = "api-server-names";
 
-pub(super) fn approver(flags: &Flags) -> impl FnOnce(&Arc<Informers>) -> ServingApprover + Send + use<> {
-    let own = reserved(flags);
+pub(super) fn approver(
+    machine: &MachineConfig,
+) -> impl FnOnce(&Arc<Informers>) -> ServingApprover + Send + use<> {
+    let own = reserved(machine);
     move |informers| ServingApprover::new(informers).reserving(own).reserving_from("kube-system", CONFIG_MAP)
 }
 
-pub(super) async fn publish(flags: &Flags, built_in: &mut BuiltIn<'_>) {
-    let names = reserved(flags).join("\n");
-    built_in.keep("the API server's reserved names", move |admin| write(admin, names.clone())).await;
+pub(super) async fn publish(machine: &MachineConfig, assembly: &Assembly) {
+    let (node, names) = (machine.node_name(), reserved(machine).join("\n"));
+    assembly
+        .reconcile("the API server's reserved names", move |admin| write(admin, node.clone(), names.clone()))
+        .await;
 }
 
 /// Writes this machine's key, and removes those of machines whose Nodes are gone.
-async fn write(admin: Client, names: String) -> Result<(), Failure> {
-    let (maps, own) = (objects::namespaced::<ConfigMap>(&admin, "kube-system"), host::host_name());
+async fn write(admin: Client, own: String, names: String) -> Result<(), Failure> {
+    let maps = objects::namespaced::<ConfigMap>(&admin, "kube-system");
     let stored = maps.get_opt(CONFIG_MAP).await?.map(|map| map.data["data"].clone()).unwrap_or_default();
     let mut changes = Map::from_iter((stored[&own] != names).then(|| (own.clone(), names.into())));
     for node in stored.as_object().into_iter().flat_map(Map::keys).filter(|node| **node != own) {
@@ -54,32 +57,34 @@ async fn write(admin: Client, names: String) -> Result<(), Failure> {
     }
 }
 
-fn reserved(flags: &Flags) -> Vec<String> {
-    let (names, ips) = flags.maintenance.sans();
-    let ips = ips.into_iter().chain(flags.features.virtual_ip).map(IpNet::from);
-    let balancers: Vec<IpNet> = match flags.features.load_balancer_range {
+fn reserved(machine: &MachineConfig) -> Vec<String> {
+    let (names, ips) = machine.maintenance.sans();
+    let ips = ips.into_iter().chain(machine.cluster.virtual_ip).map(IpNet::from);
+    let balancers: Vec<IpNet> = match machine.cluster.load_balancer_range {
         Some((IpAddr::V4(first), IpAddr::V4(last))) => {
             Ipv4Subnets::new(first, last, 0).map(IpNet::V4).collect()
         }
         Some((IpAddr::V6(first), IpAddr::V6(last))) => {
             Ipv6Subnets::new(first, last, 0).map(IpNet::V6).collect()
         }
-        _ => vec![flags.load_balancer_cidr],
+        _ => vec![machine.ranges.load_balancers],
     };
-    let ranges = ips.chain(flags.service_cidrs()).chain(balancers).map(|range| range.to_string());
+    let ranges = ips.chain(machine.service_cidrs()).chain(balancers).map(|range| range.to_string());
     names.into_iter().map(str::to_owned).chain(ranges).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
 
     #[test]
     fn tls_sans_virtual_ip_and_service_ranges_are_reserved() {
-        let typed = "cluster --tls-san api.example.test,192.0.2.101 --virtual-ip 192.0.2.100 \
-            --load-balancer-range 192.0.2.200-192.0.2.202";
+        let machine = MachineConfig::example(|machine| {
+            machine.maintenance.tls_san = vec!["api.example.test".into(), "192.0.2.101".into()];
+            machine.cluster.virtual_ip = Some([192, 0, 2, 100].into());
+            machine.cluster.load_balancer_range = Some(([192, 0, 2, 200].into(), [192, 0, 2, 202].into()));
+        });
         let expected = [
             "api.example.test",
             "192.0.2.101/32",
@@ -88,6 +93,6 @@ mod tests {
             "192.0.2.200/31",
             "192.0.2.202/32",
         ];
-        assert_eq!(reserved(&Flags::parse_from(typed.split_whitespace())), expected);
+        assert_eq!(reserved(&machine), expected);
     }
 }

@@ -8,26 +8,44 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 use kube_cluster_programs::node_role::{open_cri, open_embedded, pod_network};
+use kube_cluster_programs::state_dir::StateDir;
 use kube_netproxy::{Dataplane, Nftables};
 use kube_node::network::mesh::Router;
 use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter};
 
-use super::{Flags, Runtime, mesh};
+use crate::{MachineConfig, Runtime, mesh};
 
 /// Below these folders of the state everything that is mounted is a pod's.
 const MOUNTS: [&str; 4] = ["kubelet/pods", "kubelet/plugins", "sandboxes", "run"];
 
-/// Stops and removes this cluster's pods, and takes back what it changed on this machine.
-pub(super) async fn clean(flags: &Flags) -> Result<(), Failure> {
-    let dir = flags.data_dir.canonicalize()?;
-    match flags.runtime() {
+/// Stops and removes the pods of earlier runs, and undoes the changes to the host. The state is kept.
+///
+/// # Errors
+/// If the data directory is missing or in use, or something can't be removed.
+pub async fn clean(machine: MachineConfig) -> Result<(), Failure> {
+    if !machine.data_dir.exists() {
+        return Err(format!("{} does not exist", machine.data_dir.display()).into());
+    }
+    let _lock = StateDir::open(&machine.data_dir)?;
+    clean_locked(&machine).await
+}
+
+pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure> {
+    let dir = machine.data_dir.canonicalize()?;
+    match machine.runtime() {
         Runtime::Embedded => {
-            remove_pods(Arc::new(open_embedded(&flags.data_dir, &[flags.cluster_cidr]).await?), None).await?;
+            remove_pods(
+                machine,
+                Arc::new(open_embedded(&machine.data_dir, &[machine.ranges.pods]).await?),
+                None,
+            )
+            .await?;
         }
         Runtime::Cri(socket) => {
             // Others may use the same runtime.
             let known = known_pods(&dir.join("kubelet/pods"))?;
-            remove_pods(Arc::new(open_cri(&socket, flags.cgroup_driver).await?), Some(known)).await?;
+            remove_pods(machine, Arc::new(open_cri(&socket, machine.cgroup_driver()).await?), Some(known))
+                .await?;
         }
         Runtime::Fake => {}
     }
@@ -35,10 +53,10 @@ pub(super) async fn clean(flags: &Flags) -> Result<(), Failure> {
         return Ok(());
     }
     unmount(&dir)?;
-    super::storage::local(flags).detach_all().await?;
-    super::host_setup::clean(flags).await?;
-    Router::new(mesh::config(flags, ""))?.cleanup().await?;
-    pod_network(&flags.data_dir, &[flags.cluster_cidr])?.cleanup().await?;
+    super::storage::local(machine).detach_all().await?;
+    super::host_setup::clean(machine).await?;
+    Router::new(mesh::config(machine, ""))?.cleanup().await?;
+    pod_network(&machine.data_dir, &[machine.ranges.pods])?.cleanup().await?;
     Ok(Nftables::new(kube_netproxy::Config::default())?.cleanup().await?)
 }
 
@@ -52,7 +70,12 @@ fn known_pods(dir: &Path) -> Result<BTreeSet<String>, Failure> {
 }
 
 /// Ends the pods with these uids, or all.
-async fn remove_pods(runtime: Arc<dyn Seam>, uids: Option<BTreeSet<String>>) -> Result<(), Failure> {
+async fn remove_pods(
+    machine: &MachineConfig,
+    runtime: Arc<dyn Seam>,
+    uids: Option<BTreeSet<String>>,
+) -> Result<(), Failure> {
+    let runtime = machine.backends.runtime.apply(runtime);
     let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
     let ours = |uid: &String| uids.as_ref().is_none_or(|uids| uids.contains(uid));
     for sandbox in sandboxes.into_iter().filter(|sandbox| ours(&sandbox.pod.uid)) {

@@ -13,7 +13,7 @@ use kube_node::adapter::cni::{RuntimeDirs, conflist, run_plugin};
 use kube_node::network::mesh::Mode;
 use serde::{Deserialize, Serialize};
 
-use super::Flags;
+use crate::MachineConfig;
 
 const NAME: &str = "kube-pods";
 /// Runtimes take the first file, so any other network's wins.
@@ -38,33 +38,37 @@ pub(super) fn maybe_run() -> Option<ExitCode> {
     })
 }
 
-pub(super) fn is_installed(flags: &Flags) -> bool {
-    flags.data_dir.join(RECORD).exists()
+pub(super) fn is_installed(machine: &MachineConfig) -> bool {
+    machine.data_dir.join(RECORD).exists()
 }
 
 /// Installs the plugin for the runtime at `socket`, unless that has another network or is to get one. Pods that are on ours keep it.
-pub(super) async fn settle(flags: &Flags, socket: &Path, progress: &Progress) -> Result<(), Failure> {
+pub(super) async fn settle(
+    machine: &MachineConfig,
+    socket: &Path,
+    progress: &Progress,
+) -> Result<(), Failure> {
     let mut dirs = RuntimeDirs::ask(socket).await?;
-    dirs.conf_dir = flags.network.cni_conf_dir.clone().or(dirs.conf_dir);
-    dirs.bin_dirs.splice(..0, flags.network.cni_bin_dir.iter().cloned());
-    let network = pod_network(&flags.data_dir, &[])?;
-    if let Some(files) = wanted(flags, &dirs) {
+    dirs.conf_dir = machine.node.cni.cni_conf_dir.clone().or(dirs.conf_dir);
+    dirs.bin_dirs.splice(..0, machine.node.cni.cni_bin_dir.iter().cloned());
+    let network = pod_network(&machine.data_dir, &[])?;
+    if let Some(files) = wanted(machine, &dirs) {
         if !dirs.bin_dirs.iter().any(|dir| dir.join("loopback").exists()) {
             let missing = files.link.with_file_name("loopback");
             progress
                 .say(&format!("  containerd also needs {}, of the CNI reference plugins", missing.display()));
         }
-        return install(flags, &files)
+        return install(machine, &files)
             .map_err(|error| format!("install the CNI plugin: {error} (--cni skips that)").into());
     }
-    if is_installed(flags) && !network.has_pods().await {
-        uninstall(flags)?;
+    if is_installed(machine) && !network.has_pods().await {
+        uninstall(machine)?;
         network.cleanup().await?;
     }
     Ok(())
 }
 
-fn wanted(flags: &Flags, dirs: &RuntimeDirs) -> Option<Installed> {
+fn wanted(machine: &MachineConfig, dirs: &RuntimeDirs) -> Option<Installed> {
     let (conf_dir, bin_dir) = dirs.conf_dir.as_ref().zip(dirs.bin_dirs.first())?;
     let is_other = |path: PathBuf| {
         !path.ends_with(CONFLIST)
@@ -72,18 +76,20 @@ fn wanted(flags: &Flags, dirs: &RuntimeDirs) -> Option<Installed> {
     };
     let has_other =
         fs::read_dir(conf_dir).into_iter().flatten().flatten().any(|entry| is_other(entry.path()));
-    let is_ours =
-        !(flags.network.is_on() || flags.pod_network == Mode::None || dirs.has_template || has_other);
+    let is_ours = !(machine.node.cni.is_on()
+        || machine.cluster.pod_network == Mode::None
+        || dirs.has_template
+        || has_other);
     is_ours.then(|| Installed { conflist: conf_dir.join(CONFLIST), link: bin_dir.join(NAME) })
 }
 
-fn install(flags: &Flags, files: &Installed) -> Result<(), Failure> {
-    let path = flags.data_dir.join(RECORD);
+fn install(machine: &MachineConfig, files: &Installed) -> Result<(), Failure> {
+    let path = machine.data_dir.join(RECORD);
     if json_file::read::<Installed>(&path)?.is_some_and(|earlier| earlier != *files) {
-        uninstall(flags)?;
+        uninstall(machine)?;
     }
     json_file::write(&path, files)?;
-    let mut list = conflist(NAME, &flags.data_dir.join(SOCKET));
+    let mut list = conflist(NAME, &machine.data_dir.join(SOCKET));
     // The network releases the address of a veth pair that is gone at its next start.
     list["plugins"][0]["delWithoutServer"] = true.into();
     list["plugins"][0]["capabilities"]["bandwidth"] = false.into();
@@ -104,8 +110,8 @@ fn install(flags: &Flags, files: &Installed) -> Result<(), Failure> {
 }
 
 /// Removes what was installed, by an earlier process too.
-pub(super) fn uninstall(flags: &Flags) -> Result<(), Failure> {
-    let path = flags.data_dir.join(RECORD);
+pub(super) fn uninstall(machine: &MachineConfig) -> Result<(), Failure> {
+    let path = machine.data_dir.join(RECORD);
     let Some(Installed { conflist, link }) = json_file::read(&path)? else { return Ok(()) };
     for file in [conflist, link] {
         remove(&file).map_err(|error| format!("remove {}: {error}", file.display()))?;
@@ -120,25 +126,29 @@ fn remove(file: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
 
     #[test]
     fn it_is_installed_only_where_no_other_network_is_expected() {
         let dir = tempfile::tempdir().unwrap();
-        let is_wanted =
-            |line: &str, dirs: &RuntimeDirs| wanted(&Flags::parse_from(line.split(' ')), dirs).is_some();
+        let [usual, cni, external] = [
+            |_: &mut MachineConfig| {},
+            |machine: &mut MachineConfig| machine.node.cni.cni = Some(true),
+            |machine: &mut MachineConfig| machine.cluster.pod_network = Mode::None,
+        ]
+        .map(|change: fn(&mut MachineConfig)| MachineConfig::example(change));
+        let is_wanted = |machine: &MachineConfig, dirs: &RuntimeDirs| wanted(machine, dirs).is_some();
         let mut dirs = RuntimeDirs::default();
-        assert!(!is_wanted("cluster", &dirs), "the runtime does not say where");
+        assert!(!is_wanted(&usual, &dirs), "the runtime does not say where");
         (dirs.conf_dir, dirs.bin_dirs) = (Some(dir.path().into()), vec!["/bin".into()]);
         fs::write(dir.path().join(CONFLIST), "").unwrap();
-        assert!(is_wanted("cluster", &dirs));
-        assert!(!is_wanted("cluster --cni", &dirs) && !is_wanted("cluster --pod-network none", &dirs));
+        assert!(is_wanted(&usual, &dirs));
+        assert!(!is_wanted(&cni, &dirs) && !is_wanted(&external, &dirs));
         let mut templated = dirs.clone();
         templated.has_template = true;
-        assert!(!is_wanted("cluster", &templated));
+        assert!(!is_wanted(&usual, &templated));
         fs::write(dir.path().join("10-other.conf"), "").unwrap();
-        assert!(!is_wanted("cluster", &dirs));
+        assert!(!is_wanted(&usual, &dirs));
     }
 }

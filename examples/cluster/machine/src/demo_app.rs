@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Runtime;
+use crate::Runtime;
 
 /// How many pods the demo runs.
 pub(super) const REPLICAS: usize = 3;

@@ -5,49 +5,51 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt};
-use kube_cluster_compose::{Failure, objects};
+use kube_cluster_compose::ingress::remove_classes;
+use kube_cluster_compose::{Assembly, Failure, objects};
 use kube_cluster_programs::json_file;
 use kube_netproxy::{Dataplane, Nftables};
 use serde_json::json;
 
-use super::built_in::BuiltIn;
-use super::{Flags, Part, ingress};
+use crate::{MachineConfig, Part};
 
 const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
 /// Says that the rules for Services are gone. Removing them takes those of network policies along, so it is not done at every start.
 const NO_PROXY: &str = "kube-proxy.disabled";
 
 /// Removes rules from this machine.
-pub(super) async fn from_host(flags: &Flags) -> Result<(), Failure> {
-    let (mark, rules) = (flags.data_dir.join(NO_PROXY), || Nftables::new(kube_netproxy::Config::default()));
-    if flags.features.has(Part::KubeProxy) {
+pub(super) async fn from_host(machine: &MachineConfig) -> Result<(), Failure> {
+    let (mark, rules) = (machine.data_dir.join(NO_PROXY), || Nftables::new(kube_netproxy::Config::default()));
+    if machine.cluster.has(Part::KubeProxy) {
         json_file::remove(&mark)?;
     } else if !mark.exists() {
         rules()?.cleanup().await?;
         std::fs::write(mark, "")?;
     }
-    if !flags.features.has(Part::NetworkPolicy) {
+    if !machine.cluster.has(Part::NetworkPolicy) {
         rules()?.apply_policies(&Default::default()).await?;
     }
     Ok(())
 }
 
 /// Removes objects, in the background.
-pub(super) async fn from_cluster(flags: &Flags, built_in: &mut BuiltIn<'_>) {
-    for &part in &flags.features.disable {
-        let flags = flags.clone();
-        built_in
-            .once("the objects of a disabled part", move |admin| remove(part, flags.clone(), admin))
+pub(super) async fn from_cluster(machine: &MachineConfig, assembly: &Assembly) {
+    for &part in &machine.cluster.disable {
+        let machine = machine.clone();
+        assembly
+            .reconcile_once("the objects of a disabled part", move |admin| {
+                remove(part, machine.clone(), admin)
+            })
             .await;
     }
 }
 
-async fn remove(part: Part, flags: Flags, admin: Client) -> Result<(), Failure> {
+async fn remove(part: Part, machine: MachineConfig, admin: Client) -> Result<(), Failure> {
     match part {
         Part::Dns => dns(&admin).await,
-        Part::Ingress => ingress::remove_classes(admin, Vec::new()).await,
+        Part::Ingress => remove_classes(admin, Vec::new()).await,
         Part::LocalStorage => storage_classes(&admin).await,
-        Part::LoadBalancer => balancers(&flags, &admin).await,
+        Part::LoadBalancer => balancers(&machine, &admin).await,
         _ => Ok(()),
     }
 }
@@ -72,8 +74,9 @@ async fn storage_classes(admin: &Client) -> Result<(), Failure> {
 }
 
 /// Takes back the addresses, and the finalizers that nobody would remove any more.
-async fn balancers(flags: &Flags, admin: &Client) -> Result<(), Failure> {
-    let is_ours = |ip| flags.load_balancer_cidr.contains(&ip) || flags.features.balances(ip);
+async fn balancers(machine: &MachineConfig, admin: &Client) -> Result<(), Failure> {
+    let is_ours =
+        |ip| machine.ranges.load_balancers.contains(&ip) || machine.cluster.is_in_load_balancer_range(ip);
     for service in objects::all::<Service>(admin).list(&ListParams::default()).await? {
         let address = service.data["status"]["loadBalancer"]["ingress"][0]["ip"].as_str();
         let has_ours = address.and_then(|ip| ip.parse::<std::net::IpAddr>().ok()).is_some_and(is_ours);

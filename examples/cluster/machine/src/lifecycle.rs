@@ -1,111 +1,122 @@
-//! The life of a cluster's or a node's process: its parts start, run, and end or start again.
+//! The life of a machine's process: its components start, run, and end or start again.
 
 use std::ffi::OsString;
+use std::fmt;
 use std::os::unix::process::CommandExt;
-use std::time::Duration;
+use std::process::ExitCode;
 
-use kube_cluster_compose::Failure;
+use kube_cluster_compose::{Assembly, Failure, Supervisor};
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::{reach, systemd};
-use tokio::task::{AbortHandle, JoinSet};
+use kube_cluster_programs::{binaries, demo, role_logs, roles, systemd};
 use tokio_util::sync::CancellationToken;
 
-use super::{Flags, ha, host_setup, maintenance};
+use crate::{MachineConfig, cni_plugin, ha, host_setup, maintenance, settings};
 
-/// How long the parts may take to end.
-const GRACE: Duration = Duration::from_secs(15);
-
-/// The parts that run, and how to end them.
-pub(super) struct Parts {
-    tasks: JoinSet<Result<(), Failure>>,
-    names: Vec<(&'static str, AbortHandle)>,
-    pub(super) shutdown: CancellationToken,
+/// The `main` of a program that runs a machine: sets up logging and tokio, and calls `run` with a token that SIGINT and SIGTERM cancel.
+///
+/// Call it before anything else. The same executable is also started as each pod's supervisor, the CNI plugin, the programs of the demo
+/// image and the static pods; then `run` is not called.
+pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(CancellationToken) -> F) -> ExitCode {
+    kube_node::shim::maybe_run();
+    demo::maybe_run();
+    if let Some(exit) = cni_plugin::maybe_run().or_else(|| binaries::started_as().map(|program| program())) {
+        return exit;
+    }
+    role_logs::keep();
+    roles::main(run)
 }
 
-impl Parts {
-    /// Runs a part until the shutdown. One that fails ends the cluster, with `name` in the reason.
-    pub(super) fn spawn<E: Into<Failure>>(
-        &mut self,
-        name: &'static str,
-        part: impl Future<Output = Result<(), E>> + Send + 'static,
-    ) {
-        let task = self.tasks.spawn(async move {
-            part.await.map_err(|error| format!("{name}: {}", reach::explained(&*error.into())).into())
-        });
-        self.names.push((name, task));
+/// A machine that has started.
+pub(crate) struct Running {
+    /// With the settings in force.
+    pub(crate) machine: MachineConfig,
+    pub(crate) assembly: Assembly,
+    pub(crate) stop_message: String,
+}
+
+/// Returned as an error by a start or a watcher: the components stop, and the process is replaced by a new start of its program.
+#[derive(Debug)]
+pub(crate) struct Restart {
+    reason: Option<String>,
+    arguments: Vec<OsString>,
+}
+
+impl Restart {
+    pub(crate) fn because(reason: impl Into<String>) -> Failure {
+        Box::new(Self { reason: Some(reason.into()), arguments: std::env::args_os().skip(1).collect() })
     }
 
-    /// Waits for the shutdown, or for the first part that fails.
-    async fn run(&mut self) -> Result<(), Failure> {
-        loop {
-            tokio::select! {
-                () = self.shutdown.cancelled() => return Ok(()),
-                ended = self.tasks.join_next() => match ended {
-                    Some(Ok(Ok(()))) => {}
-                    Some(Ok(Err(error))) => return Err(error),
-                    Some(Err(panic)) => return Err(panic.into()),
-                    None => return Ok(()),
-                },
-            }
-        }
+    pub(crate) fn with_arguments(arguments: Vec<OsString>) -> Failure {
+        Box::new(Self { reason: None, arguments })
     }
 
-    /// Ends every part and waits for each, but not for one that hangs on an API server without a quorum.
-    async fn stop(mut self) {
-        self.shutdown.cancel();
-        let ended = async { while self.tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(GRACE, ended).await.is_err() {
-            self.names.retain(|(_, task)| !task.is_finished());
-            let parts: Vec<&str> = self.names.iter().map(|(name, _)| *name).collect();
-            tracing::warn!(?parts, "shutdown timed out, aborting");
-            self.tasks.shutdown().await;
-        }
+    /// Returns only if it fails.
+    fn exec(&self) -> std::io::Error {
+        let name = std::env::args_os().next().unwrap_or_default();
+        // Its file may have been replaced since.
+        let program = std::env::current_exe().ok().filter(|program| program.exists());
+        std::process::Command::new(program.unwrap_or_else(|| (&name).into()))
+            .arg0(name)
+            .args(&self.arguments)
+            .exec()
     }
 }
 
-/// Starts the parts and runs them until `shutdown`. `start` returns the flags that are in force; `farewell` is said of them at a good end.
-pub(super) async fn live(
+impl fmt::Display for Restart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "starting again: {}", self.reason.as_deref().unwrap_or("with other arguments"))
+    }
+}
+
+impl std::error::Error for Restart {}
+
+/// Starts the components, and runs them until `shutdown`.
+pub(crate) async fn run(
     shutdown: CancellationToken,
-    start: impl AsyncFnOnce(&mut Parts, &mut Progress) -> Result<Flags, Failure>,
-    stop_message: impl FnOnce(&Flags) -> String,
+    start: impl AsyncFnOnce(&Supervisor, &mut Progress) -> Result<Running, Failure>,
 ) -> Result<(), Failure> {
-    let mut progress = Progress::new();
-    let mut parts = Parts { tasks: JoinSet::new(), names: Vec::new(), shutdown: shutdown.child_token() };
-    let lived = async {
-        let flags = shutdown.run_until_cancelled(start(&mut parts, &mut progress)).await;
-        let flags = flags.ok_or("interrupted while starting")??;
-        systemd::notify("READY=1");
-        tokio::select! {
-            ended = parts.run() => ended.map(|()| progress.say(&stop_message(&flags))).map(|()| None),
-            asked = ha::asked(&flags) => asked.map(|()| Some("this machine is now one of several control plane nodes".to_owned())),
-            change = host_setup::moved(&flags) => Ok(Some(change)),
-            change = maintenance::run(&flags) => change.map(Some),
-        }
-    };
-    let restart = lived.await;
-    parts.stop().await;
-    let Some(reason) = restart?.filter(|_| !shutdown.is_cancelled()) else { return Ok(()) };
-    progress.say(&format!("starting again: {reason}"));
-    Err(format!("{}: start it again by hand", start_again(std::env::args_os().skip(1))).into())
-}
-
-/// Replaces this process by the same program with these arguments; why that did not work.
-pub(super) fn start_again(arguments: impl IntoIterator<Item = OsString>) -> std::io::Error {
-    let name = std::env::args_os().next().unwrap_or_default();
-    // Its file may have been replaced since.
-    let program = std::env::current_exe().ok().filter(|program| program.exists());
-    std::process::Command::new(program.unwrap_or_else(|| (&name).into())).arg0(name).args(arguments).exec()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_part_that_hangs_does_not_hold_up_the_end() {
-        let mut parts =
-            Parts { tasks: JoinSet::new(), names: Vec::new(), shutdown: CancellationToken::new() };
-        parts.spawn("hangs", std::future::pending::<Result<(), Failure>>());
-        assert!(tokio::time::timeout(2 * GRACE, parts.stop()).await.is_ok());
+    let (supervisor, mut progress) = (Supervisor::new(&shutdown), Progress::new());
+    let mut stop_message = None;
+    let ended = supervisor
+        .shutdown()
+        .run_until_cancelled_owned(async {
+            match start(&supervisor, &mut progress).await {
+                Ok(running) => {
+                    systemd::notify("READY=1");
+                    stop_message = Some(running.stop_message.clone());
+                    watch(&running).await
+                }
+                Err(error) => error,
+            }
+        })
+        .await;
+    if shutdown.is_cancelled() {
+        stop_message.iter().for_each(|message| progress.say(message));
+        // Errors of components that are cut off by the shutdown do not count.
+        drop(supervisor.stop().await);
+        return stop_message.map(drop).ok_or_else(|| "interrupted while starting".into());
     }
+    let has_failed = supervisor.shutdown().is_cancelled();
+    let stopped = supervisor.stop().await;
+    let error = match (stopped, ended) {
+        (Err(failure), _) if has_failed => return Err(failure.into()),
+        (_, ended) => ended.unwrap_or_else(|| "a component has stopped the cluster".into()),
+    };
+    let restart = error.downcast::<Restart>()?;
+    if shutdown.is_cancelled() {
+        return Ok(());
+    }
+    restart.reason.iter().for_each(|_| progress.say(&restart.to_string()));
+    Err(format!("{}: start it again by hand", restart.exec()).into())
+}
+
+/// Waits for a failure, or for a reason to [`Restart`].
+async fn watch(Running { machine, assembly, .. }: &Running) -> Failure {
+    let reason = tokio::select! {
+        asked = ha::asked(machine) => asked.map(|()| "this machine is now one of several control plane nodes".to_owned()),
+        change = host_setup::moved(machine) => Ok(change),
+        change = maintenance::run(machine) => change,
+        restart = settings::changed(machine, assembly) => Err(restart),
+    };
+    reason.map_or_else(|error| error, Restart::because)
 }

@@ -5,40 +5,30 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::api::DynamicObject;
 use kube::{Client, ResourceExt};
-use kube_api::auth::AuthorizationMode;
-use kube_cluster_compose::{Failure, objects, rbac};
-use kube_cluster_programs::binaries;
+use kube_cluster_compose::{Assembly, Failure, objects, rbac};
 use kube_cluster_programs::progress::Progress;
 
-use super::control_plane::ControlPlane;
-use super::server::Server;
-use super::{Flags, Part, Parts};
+use crate::{MachineConfig, Part};
 
 /// The Service in `kube-system` by which earlier versions led API servers to one machine's process.
 const NAME: &str = "metrics-server";
 
-/// Asks the nodes what their pods use, for `kubectl top` and autoscalers.
-pub(super) async fn start(
-    flags: &Flags,
-    control_plane: &ControlPlane,
-    parts: &mut Parts,
-    progress: &mut Progress,
-) -> Result<(), Failure> {
-    let mut built_in = control_plane.built_in(parts);
-    let remove = async |admin| withdraw(&admin).await.and(rbac::revoke_old_metrics(&admin).await);
-    built_in.once("former objects of the metrics API", remove).await;
-    if !flags.features.has(Part::MetricsServer) {
-        return Ok(());
+/// Does the part that the API server does not: in this process the builder has started it, and a static pod has a flag.
+pub(crate) async fn start(machine: &MachineConfig, assembly: &Assembly, progress: &mut Progress) {
+    let remove = |admin| async move { withdraw(&admin).await.and(rbac::revoke_old_metrics(&admin).await) };
+    assembly.reconcile_once("former objects of the metrics API", remove).await;
+    if !machine.cluster.has(Part::MetricsServer) {
+        return;
     }
-    if flags.authorization_mode.contains(&AuthorizationMode::Rbac) {
-        built_in.keep("the roles of the metrics API", async |admin| rbac::grant_metrics(&admin).await).await;
-    }
-    if let Server::Inside(cluster) = &control_plane.api {
-        let scraping = binaries::kube_apiserver::serve_metrics(cluster.api(), parts.shutdown.clone()).await;
-        parts.beside("metrics", scraping);
+    if machine.control_plane.static_pods && machine.has_rbac() {
+        assembly
+            .reconcile(
+                "the roles of the metrics API",
+                |admin| async move { rbac::grant_metrics(&admin).await },
+            )
+            .await;
     }
     progress.ready("metrics", "for kubectl top and autoscalers");
-    Ok(())
 }
 
 /// Removes that Service with its APIService, unless they are those of an installed metrics-server.

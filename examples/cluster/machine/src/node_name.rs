@@ -7,8 +7,8 @@ use kube_cluster_programs::{host, json_file};
 use serde::{Deserialize, Serialize};
 use x509_parser::pem::parse_x509_pem;
 
-use super::ha::Membership;
-use super::{Flags, Store};
+use crate::ha::Membership;
+use crate::{MachineConfig, Store};
 
 const FILE: &str = "node.json";
 
@@ -17,27 +17,33 @@ struct Record {
     name: String,
 }
 
-pub(super) fn parse(text: &str) -> Result<String, String> {
+/// Checks a node name, and returns it in lower case.
+pub fn parse(text: &str) -> Result<String, String> {
     let name = text.to_lowercase();
     kube_api_schema::names::dns1123_subdomain(&name).into_iter().next().map_or(Ok(name), Err)
 }
 
-/// Makes the name that of this process, and writes it down.
-pub(super) fn settle(flags: &Flags) -> Result<(), Failure> {
-    let name = chosen(flags)?;
-    host::override_host_name(&name);
-    json_file::write(&flags.data_dir.join(FILE), &Record { name })
+/// Sets the name, and saves it.
+pub(crate) fn settle(machine: &mut MachineConfig) -> Result<(), Failure> {
+    let name = chosen(machine)?;
+    machine.node.name = Some(name.clone());
+    json_file::write(&machine.data_dir.join(FILE), &Record { name })
 }
 
-/// Makes the name that of this process, for commands that start nothing.
-pub(super) fn recall(flags: &Flags) {
-    chosen(flags).iter().for_each(|name| host::override_host_name(name));
+/// Sets the name, for commands that start nothing.
+pub(crate) fn recall(machine: &mut MachineConfig) {
+    machine.node.name = machine.node.name.take().or_else(|| stored(&machine.data_dir).ok());
 }
 
-fn chosen(flags: &Flags) -> Result<String, Failure> {
-    let (dir, file) = (&flags.data_dir, flags.data_dir.join(FILE));
+/// The name of the machine that has this data directory.
+pub(crate) fn stored(dir: &Path) -> Result<String, Failure> {
+    chosen(&MachineConfig::new(dir))
+}
+
+fn chosen(machine: &MachineConfig) -> Result<String, Failure> {
+    let (dir, file) = (&machine.data_dir, machine.data_dir.join(FILE));
     let stored = match Membership::read(dir)? {
-        Some(membership) if flags.node_name.as_ref().is_some_and(|typed| *typed != membership.node) => {
+        Some(membership) if machine.node.name.as_ref().is_some_and(|typed| *typed != membership.node) => {
             return Err(format!(
                 "--node-name: the other control plane nodes know this machine as {}",
                 membership.node
@@ -45,10 +51,10 @@ fn chosen(flags: &Flags) -> Result<String, Failure> {
             .into());
         }
         Some(membership) => Some(membership.node),
-        None if flags.store == Store::Memory => None,
+        None if machine.control_plane.store == Store::Memory => None,
         None => json_file::read(&file)?.map(|Record { name }| name),
     };
-    match (stored, &flags.node_name) {
+    match (stored, &machine.node.name) {
         (Some(stored), Some(typed)) if stored != *typed => Err(format!(
             "--node-name {typed}: this machine is the node {stored}, to which its volumes and pods are bound. To give them up, remove {}",
             file.display()
@@ -69,7 +75,6 @@ fn certified(dir: &Path) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
     use crate::pki;
@@ -77,18 +82,20 @@ mod tests {
     #[test]
     fn the_name_outlives_the_host_name() {
         let dir = tempfile::tempdir().unwrap();
-        let flags = |more: &str| {
-            Flags::parse_from(
-                format!("cluster --data-dir {} {more}", dir.path().display()).split_whitespace(),
-            )
+        let machine = |name: Option<&str>| {
+            MachineConfig::example(|machine| {
+                (machine.data_dir, machine.node.name) = (dir.path().into(), name.map(Into::into))
+            })
         };
-        assert_eq!(chosen(&flags("--node-name One")).unwrap(), "one");
-        pki::kubelet_serving(&pki::open(&flags("")).unwrap(), "earlier", &[]).unwrap();
+        let mut in_memory = machine(Some("two"));
+        in_memory.control_plane.store = Store::Memory;
+        assert_eq!(chosen(&machine(Some("one"))).unwrap(), "one");
+        pki::kubelet_serving(&pki::open(&machine(None)).unwrap(), "earlier", &[]).unwrap();
         std::fs::create_dir(dir.path().join("kubelet")).unwrap();
-        assert_eq!(chosen(&flags("")).unwrap(), "earlier");
+        assert_eq!(chosen(&machine(None)).unwrap(), "earlier");
         json_file::write(&dir.path().join(FILE), &Record { name: "one".into() }).unwrap();
-        assert_eq!(chosen(&flags("")).unwrap(), "one");
-        assert!(chosen(&flags("--node-name two")).unwrap_err().to_string().contains("is the node one"));
-        assert_eq!(chosen(&flags("--node-name two --store memory")).unwrap(), "two");
+        assert_eq!(chosen(&machine(None)).unwrap(), "one");
+        assert!(chosen(&machine(Some("two"))).unwrap_err().to_string().contains("is the node one"));
+        assert_eq!(chosen(&in_memory).unwrap(), "two");
     }
 }

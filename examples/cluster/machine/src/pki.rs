@@ -7,12 +7,12 @@ use kube_api::node::TlsConnector;
 use kube_api::pki::{Identity, Pki, Subject};
 use kube_api::serve::{FrontProxies, IdentityFiles, ServeConfig, TlsFiles};
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::{client, etcd_member, host, kubeconfig, reach};
+use kube_cluster_programs::{client, etcd_member, kubeconfig, reach};
 use kube_ctrl::certificates::Authority;
 
-use super::control_plane::nth;
-use super::fence::Epoch;
-use super::{Flags, fence};
+use crate::fence::Epoch;
+use crate::{MachineConfig, fence};
+use kube_cluster_compose::nth_address;
 
 /// The parts that reach the API server with a kubeconfig, by file name and user.
 const CLIENTS: [(&str, &str); 3] = [
@@ -21,8 +21,8 @@ const CLIENTS: [(&str, &str); 3] = [
     ("kube-proxy", "system:kube-proxy"),
 ];
 
-pub(super) fn open(flags: &Flags) -> Result<Pki, Failure> {
-    Ok(Pki::open(flags.data_dir.join("pki"), jiff::Timestamp::now())?)
+pub(super) fn open(machine: &MachineConfig) -> Result<Pki, Failure> {
+    Ok(Pki::open(machine.data_dir.join("pki"), jiff::Timestamp::now())?)
 }
 
 /// What signs the certificates that are asked for through the API; nothing without the CA's key.
@@ -35,8 +35,8 @@ pub(super) fn signer(pki: &Pki) -> Result<Option<Authority>, Failure> {
 }
 
 /// What the API server serves with.
-pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> {
-    let host = host::host_name();
+pub(super) fn api_server(machine: &MachineConfig, pki: &Pki) -> Result<Identity, Failure> {
+    let host = machine.node_name();
     let names = [
         "kubernetes",
         "kubernetes.default",
@@ -45,16 +45,16 @@ pub(super) fn api_server(flags: &Flags, pki: &Pki) -> Result<Identity, Failure> 
         "localhost",
         &host,
     ];
-    let service_ip = nth(flags.service_cidr, 1).ok_or("the Service CIDR has no addresses")?;
+    let service_ip = nth_address(machine.ranges.services, 1).ok_or("the Service CIDR has no addresses")?;
     let ips = [
-        vec![flags.advertise_address()],
-        flags.node_ips(),
+        vec![machine.advertise_address()],
+        machine.node_ips(),
         vec![IpAddr::from([127, 0, 0, 1]), service_ip],
-        Vec::from_iter(flags.features.virtual_ip),
+        Vec::from_iter(machine.cluster.virtual_ip),
     ]
     .concat();
-    let (mut more_names, more_ips) = flags.maintenance.sans();
-    let epochs = Vec::from_iter(fence::read_epochs(&flags.data_dir)?.into_iter().map(Epoch::server_name));
+    let (mut more_names, more_ips) = machine.maintenance.sans();
+    let epochs = Vec::from_iter(fence::read_epochs(&machine.data_dir)?.into_iter().map(Epoch::server_name));
     more_names.extend(epochs.iter().map(String::as_str));
     Ok(pki.server(
         "apiserver",
@@ -119,23 +119,23 @@ pub(super) fn kubelet_serving(pki: &Pki, node: &str, ips: &[IpAddr]) -> Result<A
 }
 
 /// Writes the administrator's kubeconfig.
-pub(super) fn write_admin(flags: &Flags, pki: &Pki) -> Result<(), Failure> {
-    write(flags, pki, "admin", &admin(), &flags.kubeconfig())?;
-    require_epoch(flags, pki)
+pub(super) fn write_admin(machine: &MachineConfig, pki: &Pki) -> Result<(), Failure> {
+    write(machine, pki, "admin", &admin(), &machine.kubeconfig())?;
+    require_epoch(machine, pki)
 }
 
 /// Makes the administrator's kubeconfig refuse API servers from before the last recovery.
-fn require_epoch(flags: &Flags, pki: &Pki) -> Result<(), Failure> {
-    let name = fence::epoch_in_certificate(&flags.data_dir).map(Epoch::server_name);
-    kubeconfig::change_server_name(&flags.kubeconfig(), pki.ca_pem(), |current| match current {
+fn require_epoch(machine: &MachineConfig, pki: &Pki) -> Result<(), Failure> {
+    let name = fence::epoch_in_certificate(&machine.data_dir).map(Epoch::server_name);
+    kubeconfig::change_server_name(&machine.kubeconfig(), pki.ca_pem(), |current| match current {
         Some(users_own) if Epoch::parse(users_own).is_none() => Some(users_own.to_owned()),
         _ => name.clone(),
     })
 }
 
 /// The administrator as a client of any of the cluster's API servers.
-pub(super) async fn admin_of(flags: &Flags, server: &str) -> Result<kube::Client, Failure> {
-    let pki = open(flags)?;
+pub(super) async fn admin_of(machine: &MachineConfig, server: &str) -> Result<kube::Client, Failure> {
+    let pki = open(machine)?;
     let text = kube_api::pki::kubeconfig(server, pki.ca_pem(), &pki.client("admin", &admin())?, "admin");
     Ok(reach::client(client::config(kube::config::Kubeconfig::from_yaml(&text)?).await?)?)
 }
@@ -145,42 +145,54 @@ fn admin() -> Subject {
 }
 
 /// Writes everything that the roles as separate processes start with.
-pub(super) fn write_all(flags: &Flags) -> Result<(), Failure> {
-    let pki = open(flags)?;
-    let node = host::host_name();
-    api_server(flags, &pki)?;
+pub(super) fn write_all(machine: &MachineConfig) -> Result<(), Failure> {
+    let pki = open(machine)?;
+    let node = machine.node_name();
+    api_server(machine, &pki)?;
     kubelet_client(&pki)?;
     front_proxy(&pki)?;
-    kubelet_serving(&pki, &node, &flags.node_ips())?;
-    write_admin(flags, &pki)?;
+    kubelet_serving(&pki, &node, &machine.node_ips())?;
+    write_admin(machine, &pki)?;
     for (file, user) in CLIENTS {
-        write(flags, &pki, file, &Subject::new(user), &flags.data_dir.join(format!("{file}.kubeconfig")))?;
+        write(
+            machine,
+            &pki,
+            file,
+            &Subject::new(user),
+            &machine.data_dir.join(format!("{file}.kubeconfig")),
+        )?;
     }
     let kubelet = Subject::new(format!("system:node:{node}")).organization("system:nodes");
-    write(flags, &pki, "kubelet-client", &kubelet, &flags.data_dir.join("kubelet.kubeconfig"))
+    write(machine, &pki, "kubelet-client", &kubelet, &machine.data_dir.join("kubelet.kubeconfig"))
 }
 
 /// Puts renewed certificates into the kubeconfigs that exist.
-pub(super) fn renew_kubeconfigs(flags: &Flags) -> Result<(), Failure> {
-    let (pki, beside) = (open(flags)?, |name: &str| flags.data_dir.join(format!("{name}.kubeconfig")));
+pub(super) fn renew_kubeconfigs(machine: &MachineConfig) -> Result<(), Failure> {
+    let (pki, beside) = (open(machine)?, |name: &str| machine.data_dir.join(format!("{name}.kubeconfig")));
     let own = CLIENTS.map(|(name, _)| (name, beside(name)));
     for (name, path) in
-        own.into_iter().chain([("kubelet-client", beside("kubelet")), ("admin", flags.kubeconfig())])
+        own.into_iter().chain([("kubelet-client", beside("kubelet")), ("admin", machine.kubeconfig())])
     {
         let read = |ending| std::fs::read_to_string(pki.dir().join(format!("{name}.{ending}")));
         if let (Ok(cert_pem), Ok(key_pem), true) = (read("crt"), read("key"), path.exists()) {
             kubeconfig::renew(
                 &path,
-                &flags.kubeconfigs_server(),
+                &machine.kubeconfigs_server(),
                 pki.ca_pem(),
                 &Identity { cert_pem, key_pem },
                 name,
             )?;
         }
     }
-    if flags.kubeconfig().exists() { require_epoch(flags, &pki) } else { Ok(()) }
+    if machine.kubeconfig().exists() { require_epoch(machine, &pki) } else { Ok(()) }
 }
 
-fn write(flags: &Flags, pki: &Pki, name: &str, subject: &Subject, path: &Path) -> Result<(), Failure> {
-    kubeconfig::add(path, &flags.kubeconfigs_server(), pki.ca_pem(), &pki.client(name, subject)?, name)
+fn write(
+    machine: &MachineConfig,
+    pki: &Pki,
+    name: &str,
+    subject: &Subject,
+    path: &Path,
+) -> Result<(), Failure> {
+    kubeconfig::add(path, &machine.kubeconfigs_server(), pki.ca_pem(), &pki.client(name, subject)?, name)
 }

@@ -3,52 +3,48 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use kube::Client;
-use kube_cluster_compose::Failure;
+use kube_cluster_compose::{Failure, Node, Supervisor};
 use kube_cluster_programs::binaries::kube_proxy::Serving;
 use kube_cluster_programs::host;
-use kube_cluster_programs::progress::Progress;
-use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Proxy, Settings, Userspace, UserspaceConfig};
+use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Settings, Userspace, UserspaceConfig};
 use prometheus_client::registry::Registry;
 
-use super::{Flags, Part, Parts, host_setup, settings};
+use crate::settings::kubeadm;
+use crate::{MachineConfig, Part, host_setup};
 
-pub(super) async fn start(
-    flags: &Flags,
-    client: Client,
-    node: &str,
-    parts: &mut Parts,
-    progress: &mut Progress,
-) -> Result<(), Failure> {
-    if !flags.features.has(Part::KubeProxy) {
-        return Ok(());
-    }
-    let (config, settings) = configured(flags, node)?;
-    let (dataplane, detail): (Arc<dyn Dataplane>, _) = match host::is_root() {
-        true => (Arc::new(Nftables::new(config.clone())?), "nftables"),
-        false => (Arc::new(Userspace::new(UserspaceConfig::default())), "userspace"),
-    };
-    let ports = HealthPorts::new(flags.node_ips(), settings.sync_period * 2);
-    let proxy = Proxy::new(client, dataplane, config).with_node().sparing(host_setup::spared(flags));
-    let (proxy, mut metrics) = (proxy.with_health_checks(ports), Registry::default());
-    proxy.metrics().register(&mut metrics);
-    let (serving, mut status) = (Serving::new(&settings, proxy.status(), metrics), proxy.status());
-    parts.beside("kube-proxy", serving.run(parts.shutdown.clone()).map(drop));
-    parts.spawn("kube-proxy", proxy.run(parts.shutdown.clone()));
-    status.wait_for(|status| status.ready).await?;
-    progress.ready("kube-proxy", detail);
-    Ok(())
+pub(crate) fn mode() -> &'static str {
+    if host::is_root() { "nftables" } else { "userspace" }
 }
 
-fn configured(flags: &Flags, node: &str) -> Result<(Config, Settings), Failure> {
-    let mut settings = Settings::from_yaml(&settings::proxy_configuration(flags))?;
-    (settings.healthz_address, settings.metrics_address) = flags.options.proxy_addresses()?;
+pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &Supervisor) -> Result<Node, Failure> {
+    if !machine.cluster.has(Part::KubeProxy) {
+        return Ok(node);
+    }
+    let (config, settings) = configured(machine)?;
+    let dataplane: Arc<dyn Dataplane> = match host::is_root() {
+        true => Arc::new(Nftables::new(config.clone())?),
+        false => Arc::new(Userspace::new(UserspaceConfig::default())),
+    };
+    let ports = HealthPorts::new(machine.node_ips(), settings.sync_period * 2);
+    let (spared, supervisor) = (host_setup::spared(machine), supervisor.clone());
+    Ok(node.dataplane(dataplane, config).configure_proxy(move |proxy| {
+        let mut metrics = Registry::default();
+        proxy.metrics().register(&mut metrics);
+        let serving = Serving::new(&settings, proxy.status(), metrics);
+        supervisor.spawn_until_shutdown("kube-proxy", serving.run(supervisor.shutdown()).map(drop));
+        proxy.sparing(spared).with_health_checks(ports)
+    }))
+}
+
+fn configured(machine: &MachineConfig) -> Result<(Config, Settings), Failure> {
+    let mut settings = Settings::from_yaml(&kubeadm::proxy_configuration(machine))?;
+    (settings.healthz_address, settings.metrics_address) = machine.roles.proxy_addresses()?;
     let config = Config {
-        node_name: node.into(),
-        node_ips: flags.node_ips(),
-        cluster_cidrs: flags.cluster_cidrs(),
-        service_cidrs: flags.proxied_cidrs(),
-        ..flags.options.proxy()?
+        node_name: machine.node_name(),
+        node_ips: machine.node_ips(),
+        cluster_cidrs: machine.cluster_cidrs(),
+        service_cidrs: machine.proxied_cidrs(),
+        ..machine.roles.proxy()?
     };
     Ok((config, settings))
 }

@@ -10,39 +10,39 @@ use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::reach;
 use tokio::io::AsyncReadExt;
 
-use super::{Flags, Runtime, demo_app, dns, pki, summary};
+use crate::{MachineConfig, Runtime, demo_app, dns, pki, summary};
 
 const URL: &str = "http://demo.default.svc.cluster.local/";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Deploys the demo and asks it. What goes wrong is said, and the cluster goes on: it is there to be looked into.
-pub(super) async fn run(flags: &Flags, admin: &Client, progress: &mut Progress) {
-    if let Err(error) = check(flags, admin, progress).await {
+pub(super) async fn run(machine: &MachineConfig, admin: &Client, progress: &mut Progress) {
+    if let Err(error) = check(machine, admin, progress).await {
         let why = reach::explained(&*error);
         progress.say(&format!("  the self-check has failed: {why}\n  try `cluster doctor`"));
     }
 }
 
-async fn check(flags: &Flags, admin: &Client, progress: &mut Progress) -> Result<(), Failure> {
-    if matches!(flags.runtime(), Runtime::Cri(_)) {
+async fn check(machine: &MachineConfig, admin: &Client, progress: &mut Progress) -> Result<(), Failure> {
+    if matches!(machine.runtime(), Runtime::Cri(_)) {
         progress.say("  no demo: its image is made for the embedded runtime");
         return Ok(());
     }
-    if flags.network.is_on() {
+    if machine.node.cni.is_on() {
         progress.say("  no demo: its pods would wait for the CNI configuration");
         return Ok(());
     }
-    let address = demo_app::deploy(admin, &flags.runtime()).await?;
+    let address = demo_app::deploy(admin, &machine.runtime()).await?;
     progress.ready("demo", "Deployment and Service created");
-    if flags.runtime() == Runtime::Fake {
+    if machine.runtime() == Runtime::Fake {
         progress.say("  the demo's containers are simulated: nothing answers at its address");
         return Ok(());
     }
     let pods = demo_app::ask_all(admin, &address, || progress.ready("demo", "first answer")).await?;
     progress.ready("demo", &format!("answers through http://{address}/ from {}", summary::list(&pods)));
-    let Some(pod) = pods.first().filter(|_| flags.kubelet_port > 0) else { return Ok(()) };
-    let url = if dns::address(flags).is_some() { URL.to_owned() } else { format!("http://{address}/") };
-    let asked = tokio::time::timeout(TIMEOUT, ask_from(flags, pod, &url)).await;
+    let Some(pod) = pods.first().filter(|_| machine.kubelet_port() > 0) else { return Ok(()) };
+    let url = if dns::address(machine).is_some() { URL.to_owned() } else { format!("http://{address}/") };
+    let asked = tokio::time::timeout(TIMEOUT, ask_from(machine, pod, &url)).await;
     asked
         .unwrap_or_else(|_| Err("timed out".into()))
         .map_err(|error| format!("from the pod {pod}: {error}"))?;
@@ -51,8 +51,9 @@ async fn check(flags: &Flags, admin: &Client, progress: &mut Progress) -> Result
 }
 
 /// As `kubectl exec` does, which tries the way to the kubelet too.
-async fn ask_from(flags: &Flags, pod: &str, url: &str) -> Result<(), Failure> {
-    let client = pki::admin_of(flags, &format!("https://127.0.0.1:{}", flags.secure_port)).await?;
+async fn ask_from(machine: &MachineConfig, pod: &str, url: &str) -> Result<(), Failure> {
+    let client =
+        pki::admin_of(machine, &format!("https://127.0.0.1:{}", machine.control_plane.secure_port)).await?;
     let streams = AttachParams::default().stdout(false);
     let mut process = Api::<Pod>::default_namespaced(client).exec(pod, ["get", url], &streams).await?;
     let (status, mut complaint) = (process.take_status().ok_or("no status")?, String::new());

@@ -11,24 +11,23 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::volumes::LocalFolders;
 use kube_cluster_compose::{Failure, objects, rbac, volumes};
-use kube_cluster_programs::host;
 use kube_ctrl::ControllerManager;
 use kube_ctrl::localpath::{DRIVER, Folders, LocalPathProvisioner, MemoryFolders, PROVISIONER, Provision};
 use kube_node::{LocalVolumes, VolumeFolders};
 use serde_json::json;
 
-use super::{Flags, Runtime};
+use crate::{MachineConfig, Runtime};
 
 /// How long a kubelet may take to create or delete a volume.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
-fn folders(flags: &Flags) -> VolumeFolders {
-    VolumeFolders::new(flags.data_dir.join("volumes"))
+fn folders(machine: &MachineConfig) -> VolumeFolders {
+    VolumeFolders::new(machine.data_dir.join("volumes"))
 }
 
 /// This machine's volumes.
-pub(super) fn local(flags: &Flags) -> LocalVolumes {
-    LocalVolumes::new(folders(flags))
+pub(super) fn local(machine: &MachineConfig) -> LocalVolumes {
+    LocalVolumes::new(folders(machine))
 }
 
 /// Creates the StorageClasses `local-path` and `local-sized`, and the CSIDriver of the second.
@@ -51,16 +50,18 @@ pub(super) async fn make_classes(admin: &Client) -> Result<(), Failure> {
 }
 
 /// Adds the provisioners of this machine's nodes.
-pub(super) fn with_own(flags: &Flags, manager: ControllerManager) -> ControllerManager {
+pub(super) fn with_own(machine: &MachineConfig, manager: ControllerManager) -> ControllerManager {
     let simulated: Arc<dyn Folders> = Arc::new(MemoryFolders::default());
-    let folders: Arc<dyn Folders> = match flags.runtime() {
+    let folders: Arc<dyn Folders> = match machine.runtime() {
         Runtime::Fake => simulated.clone(),
-        _ => Arc::new(LocalFolders(folders(flags))),
+        _ => Arc::new(LocalFolders(folders(machine))),
     };
-    let others: Vec<String> = (0..flags.nodes).map(|n| format!("fake-{n}")).collect();
+    let own = machine.node_name();
+    let others: Vec<String> =
+        (0..machine.control_plane.simulated_nodes).map(|n| format!("fake-{n}")).collect();
     manager
         .with_account(rbac::PROVISIONER, move |informers| {
-            LocalPathProvisioner::new(informers, [host::host_name()], folders)
+            LocalPathProvisioner::new(informers, [own], folders)
         })
         .with_account(rbac::PROVISIONER, move |informers| {
             LocalPathProvisioner::new(informers, others, simulated)

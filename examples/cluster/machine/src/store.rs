@@ -7,26 +7,27 @@ use kube_cluster_programs::progress::Progress;
 use kube_store::engine::Format;
 use kube_store::{Config, EmbeddedStore, MemoryStore, Store as Backend};
 
-use super::maintenance::quota;
-use super::{Flags, Parts, Store};
+use crate::maintenance::quota;
+use crate::{MachineConfig, Store};
 
 /// The folders of the engines below the data folder, and the `--store` that reads each.
 const FOLDERS: [(&str, Format, &str); 2] =
     [("store", Format::Log, "embedded"), ("rocksdb", Format::RocksDb, "rocksdb")];
 
 /// Refuses a data folder whose objects the chosen engine would not see. Writes nothing.
-pub(super) fn check(flags: &Flags) -> Result<(), Failure> {
-    let [(folder, format, _), (other, other_format, flag)] = match flags.store {
-        Store::Embedded => FOLDERS,
-        Store::RocksDb => [FOLDERS[1], FOLDERS[0]],
-        Store::Etcd(_) if flags.options.store_quota.is_some() => {
+pub(super) fn check(machine: &MachineConfig) -> Result<(), Failure> {
+    let [(folder, format, _), (other, other_format, flag)] = match machine.control_plane.store {
+        _ if machine.has_external_store() && machine.roles.store_quota.is_some() => {
             return Err(
                 "--store-quota has no effect on an external etcd: set its --quota-backend-bytes".into()
             );
         }
+        _ if machine.has_external_store() => return Ok(()),
+        Store::Embedded => FOLDERS,
+        Store::RocksDb => [FOLDERS[1], FOLDERS[0]],
         Store::Memory | Store::Etcd(_) => return Ok(()),
     };
-    let (dir, other) = (flags.data_dir.join(folder), flags.data_dir.join(other));
+    let (dir, other) = (machine.data_dir.join(folder), machine.data_dir.join(other));
     format.check(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     if Format::found_in(&dir)?.is_empty() && Format::found_in(&other)?.contains(&other_format) {
         let other = other.display();
@@ -38,31 +39,44 @@ pub(super) fn check(flags: &Flags) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn open(
-    flags: &Flags,
-    _: &mut Parts,
-    progress: &mut Progress,
-) -> Result<Arc<dyn Backend>, Failure> {
-    check(flags)?;
+/// The machine's store.
+pub(crate) struct Opened {
+    /// For backups and etcdctl.
+    pub(crate) inner: Arc<dyn Backend>,
+    /// Behind the caller's wrappers, for the API server.
+    pub(crate) wrapped: Arc<dyn Backend>,
+}
+
+pub(crate) async fn open(machine: &MachineConfig, progress: &mut Progress) -> Result<Opened, Failure> {
+    let (inner, detail) = match machine.backends.open_store(&machine.data_dir) {
+        Some(opening) => (opening.await?, "this program's own".to_owned()),
+        None => open_built_in(machine).await?,
+    };
+    progress.ready("store", &format!("{detail}, revision {}", inner.status().await?.revision));
+    Ok(Opened { wrapped: machine.backends.store.apply(inner.clone()), inner })
+}
+
+async fn open_built_in(machine: &MachineConfig) -> Result<(Arc<dyn Backend>, String), Failure> {
+    check(machine)?;
     let config = Config {
         max_request_bytes: MAX_REQUEST_BYTES,
         pack: true,
-        quota_bytes: flags.options.quota_bytes(),
+        quota_bytes: machine.roles.quota_bytes(),
         quota_reserve_bytes: quota::RESERVE_BYTES,
         quota_reserve_prefixes: quota::RESERVE_PREFIXES.map(String::from).into(),
         ..Config::default()
     };
-    let (store, detail): (Arc<dyn Backend>, String) = match &flags.store {
+    Ok(match &machine.control_plane.store {
         Store::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),
         Store::Embedded => {
-            let dir = flags.data_dir.join("store");
+            let dir = machine.data_dir.join("store");
             (Arc::new(EmbeddedStore::open(&dir, config).await?), dir.display().to_string())
         }
-        Store::Etcd(urls) => (flags.etcd.open(urls).await?, format!("etcd at {}", urls.join(", "))),
-        Store::RocksDb => rocksdb(&flags.data_dir.join("rocksdb"), config).await?,
-    };
-    progress.ready("store", &format!("{detail}, revision {}", store.status().await?.revision));
-    Ok(store)
+        Store::Etcd(urls) => {
+            (machine.control_plane.etcd.open(urls).await?, format!("etcd at {}", urls.join(", ")))
+        }
+        Store::RocksDb => rocksdb(&machine.data_dir.join("rocksdb"), config).await?,
+    })
 }
 
 #[cfg(feature = "rocksdb")]

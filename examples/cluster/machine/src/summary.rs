@@ -7,14 +7,14 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::host;
 
-use super::{Flags, Runtime, Store};
+use crate::{MachineConfig, Runtime, Store};
 
 /// How many names of many are shown.
 const SHOWN: u8 = 8;
 
 /// The first line: what is about to run.
-pub(super) fn greeting(flags: &Flags) -> String {
-    let how = match (host::is_root(), flags.runtime()) {
+pub(super) fn greeting(machine: &MachineConfig) -> String {
+    let how = match (host::is_root(), machine.runtime()) {
         (false, Runtime::Fake) => {
             "not root: containers are simulated and Services are served from user space"
         }
@@ -22,12 +22,12 @@ pub(super) fn greeting(flags: &Flags) -> String {
         (_, Runtime::Embedded) => "containers run in the embedded runtime",
         (_, Runtime::Cri(_)) => "containers run in a CRI runtime",
     };
-    let place = if flags.static_pods { "as static pods" } else { "in one process" };
-    format!("Kubernetes {place}, state in {}; {how}", flags.data_dir.display())
+    let place = if machine.control_plane.static_pods { "as static pods" } else { "in one process" };
+    format!("Kubernetes {place}, state in {}; {how}", machine.data_dir.display())
 }
 
 /// What runs, and what to try next.
-pub(super) async fn summary(flags: &Flags, client: &Client) -> Result<String, Failure> {
+pub(super) async fn summary(machine: &MachineConfig, client: &Client) -> Result<String, Failure> {
     let first = ListParams::default().limit(SHOWN.into());
     let nodes = objects::all::<Node>(client).list(&first).await?;
     let pods = objects::all::<Pod>(client).list(&first).await?;
@@ -43,22 +43,22 @@ pub(super) async fn summary(flags: &Flags, client: &Client) -> Result<String, Fa
         let address = spec["clusterIP"].as_str().unwrap_or_default();
         let _ = writeln!(text, "  service   {} at {address}, port {}", service.name_any(), ports.join(", "));
     }
-    let image = match flags.runtime() {
+    let image = match machine.runtime() {
         Runtime::Cri(_) => "IMAGE",
         Runtime::Embedded | Runtime::Fake => kube_cluster_programs::demo_image::NAME,
     };
     let _ = write!(
         text,
         "\n  export KUBECONFIG={}\n  kubectl get nodes -o wide\n  kubectl get pods -A\n  kubectl create deployment web --image={image} --replicas=3\n\n  Ctrl-C stops the cluster{}",
-        flags.kubeconfig().display(),
-        what_stays(flags),
+        machine.kubeconfig().display(),
+        what_stays(machine),
     );
     Ok(text)
 }
 
 /// What outlives the cluster's end, as the rest of a sentence.
-pub(super) fn what_stays(flags: &Flags) -> &'static str {
-    match (flags.runtime(), &flags.store) {
+pub(super) fn what_stays(machine: &MachineConfig) -> &'static str {
+    match (machine.runtime(), &machine.control_plane.store) {
         (Runtime::Fake, Store::Memory) => ", and everything is gone.",
         (Runtime::Fake, _) => "; the next start with the same --data-dir resumes from here.",
         (_, Store::Memory) => "; its containers run until the next start, which knows nothing of them.",

@@ -8,7 +8,7 @@ use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::{Client, ResourceExt};
-use kube_cluster_compose::Failure;
+use kube_cluster_compose::{Assembly, Failure};
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl_informer::{Field, Known, Source, seed_for};
@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Features, Flags, Part, Parts};
+use crate::{ClusterSettings, MachineConfig, Part};
 
 /// Between two looks at the API server, and how long it may take to answer.
 const PROBE: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(1)];
@@ -27,37 +27,33 @@ const ELECTION: Duration = Duration::from_secs(5);
 type Offered = watch::Sender<BTreeSet<IpAddr>>;
 
 /// Refuses addresses that cannot work.
-pub(super) fn check(flags: &Flags) -> Result<(), Failure> {
-    let features = &flags.features;
-    let is_ours = |ip: IpAddr| Some(ip) == features.virtual_ip || features.balances(ip);
-    match (features.virtual_ip, flags.node_ips().into_iter().find(|ip| is_ours(*ip))) {
-        (None, _) if features.load_balancer_range.is_none() => Ok(()),
+pub(super) fn check(machine: &MachineConfig) -> Result<(), Failure> {
+    let settings = &machine.cluster;
+    let is_ours = |ip: IpAddr| Some(ip) == settings.virtual_ip || settings.is_in_load_balancer_range(ip);
+    match (settings.virtual_ip, machine.node_ips().into_iter().find(|ip| is_ours(*ip))) {
+        (None, _) if settings.load_balancer_range.is_none() => Ok(()),
         _ if !host::is_root() => Err("--virtual-ip and --load-balancer-range need root".into()),
         (_, Some(own)) => {
             Err(format!("{own} is this machine's own address, and cannot be a virtual one").into())
         }
-        (Some(ip), _) if features.balances(ip) => {
+        (Some(ip), _) if settings.is_in_load_balancer_range(ip) => {
             Err(format!("--virtual-ip {ip} is within --load-balancer-range").into())
         }
-        (Some(ip), _) if ip.is_ipv4() != flags.service_cidr.addr().is_ipv4() => {
+        (Some(ip), _) if ip.is_ipv4() != machine.ranges.services.addr().is_ipv4() => {
             Err(format!("--virtual-ip {ip} is not of the cluster's primary IP family").into())
         }
         _ => Ok(()),
     }
 }
 
-/// `services` may read Services and EndpointSlices; `api` reaches this machine's API server, if it has one.
-pub(super) fn start(
-    flags: &Flags,
-    node: &str,
-    (services, api): (Client, Option<Client>),
-    parts: &mut Parts,
-    progress: &mut Progress,
-) {
-    let (features, node, port) = (flags.features.clone(), node.to_owned(), flags.secure_port);
+pub(crate) fn start(machine: &MachineConfig, assembly: &Assembly, progress: &Progress) {
+    let (settings, node, port) =
+        (machine.cluster.clone(), machine.node_name(), machine.control_plane.secure_port);
+    let (supervisor, services) = (assembly.supervisor(), assembly.component("kube-proxy"));
+    let api = assembly.is_control_plane().then(|| assembly.admin());
     let (api, range) = (
-        features.virtual_ip.zip(api),
-        features.load_balancer_range.filter(|_| features.has(Part::LoadBalancer)),
+        settings.virtual_ip.zip(api),
+        settings.load_balancer_range.filter(|_| settings.has(Part::LoadBalancer)),
     );
     let named: Vec<_> = api.iter().map(|(ip, _)| *ip).chain(range.map(|(first, _)| first)).collect();
     if named.is_empty() || !host::is_root() {
@@ -68,10 +64,10 @@ pub(super) fn start(
         progress.say(&format!("  this machine is not on the network of {ip}, and does not announce it"));
     }
     let (offered, following) = watch::channel(BTreeSet::new());
-    parts.spawn("virtual IPs", kube_netproxy::announce::run(following, parts.shutdown.clone()));
-    parts.beside("virtual IPs", async move {
+    supervisor.spawn("virtual IPs", kube_netproxy::announce::run(following, supervisor.shutdown()));
+    supervisor.spawn_until_shutdown("virtual IPs", async move {
         let api = OptionFuture::from(api.map(|(ip, client)| while_ready(ip, (client, port), &offered)));
-        tokio::join!(api, OptionFuture::from(range.map(|_| balancers(&features, &node, services, &offered))));
+        tokio::join!(api, OptionFuture::from(range.map(|_| balancers(&settings, &node, services, &offered))));
     });
 }
 
@@ -95,7 +91,7 @@ type Balancer = (Vec<IpAddr>, bool);
 /// The Service of a slice, and the nodes with its ready endpoints.
 type Placement = (String, BTreeSet<String>);
 
-async fn balancers(features: &Features, node: &str, client: Client, offered: &Offered) {
+async fn balancers(settings: &ClusterSettings, node: &str, client: Client, offered: &Offered) {
     let mut services = Known::of(Source::all::<Service>(client.clone(), seed_for(node)), balancer);
     let mut slices = Known::of(Source::all::<EndpointSlice>(client, seed_for(node)), placement);
     let (mut known, mut local) = (BTreeMap::new(), BTreeSet::new());
@@ -106,9 +102,11 @@ async fn balancers(features: &Features, node: &str, client: Client, offered: &Of
         }
         let served = known.iter().filter(|(service, (_, is_local))| !is_local || local.contains(*service));
         // Whoever may write a Service's status must not take over other addresses of the LAN.
-        let addresses = served.flat_map(|(_, (addresses, _))| addresses).filter(|ip| features.balances(**ip));
+        let addresses = served
+            .flat_map(|(_, (addresses, _))| addresses)
+            .filter(|ip| settings.is_in_load_balancer_range(**ip));
         offered.send_modify(|all| {
-            all.retain(|ip| !features.balances(*ip));
+            all.retain(|ip| !settings.is_in_load_balancer_range(*ip));
             all.extend(addresses);
         });
     }

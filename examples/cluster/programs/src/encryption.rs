@@ -12,8 +12,7 @@ use kube_cluster_compose::Failure;
 pub struct EncryptionFlags {
     /// An EncryptionConfiguration: which resources are encrypted at rest, and how.
     #[arg(long, value_name = "FILE")]
-    #[doc(hidden)]
-    pub encryption_provider_config: Option<PathBuf>,
+    encryption_provider_config: Option<PathBuf>,
     /// Whether the EncryptionConfiguration is checked every minute and reloaded when it changes.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encryption_provider_config_automatic_reload: Option<bool>,

@@ -39,6 +39,18 @@ pub struct EtcdFlags {
     etcd_compaction_interval: SignedDuration,
 }
 
+impl Default for EtcdFlags {
+    fn default() -> Self {
+        Self {
+            etcd_cafile: None,
+            etcd_certfile: None,
+            etcd_keyfile: None,
+            etcd_prefix: PREFIX.into(),
+            etcd_compaction_interval: SignedDuration::from_mins(5),
+        }
+    }
+}
+
 fn read(path: &Path) -> Result<String, Failure> {
     std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }

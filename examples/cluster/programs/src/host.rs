@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, UdpSocket};
 use std::path::PathBuf;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -15,7 +14,6 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::role_logs;
 
-static NAME: OnceLock<String> = OnceLock::new();
 static NODE_IP: Mutex<Option<IpAddr>> = Mutex::new(None);
 
 /// Between two looks at what the machine may change.
@@ -29,13 +27,7 @@ pub fn is_root() -> bool {
 
 /// The machine's host name in lower case, as node names are.
 pub fn host_name() -> String {
-    NAME.get().cloned().unwrap_or_else(|| rustix::system::uname().nodename().to_string_lossy().to_lowercase())
-}
-
-/// Lets all parts of this process take the machine for one of this name, as `--hostname-override` does. The first call counts.
-#[doc(hidden)]
-pub fn override_host_name(name: &str) {
-    NAME.get_or_init(|| name.to_owned());
+    rustix::system::uname().nodename().to_string_lossy().to_lowercase()
 }
 
 /// The address that this machine's packets to the outside carry; without a default route its first one; loopback if it has none. Once a node has

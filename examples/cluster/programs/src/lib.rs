@@ -10,7 +10,6 @@ pub mod audit_flags;
 pub mod authorizers;
 pub mod binaries;
 pub mod client;
-pub mod cores;
 pub mod demo;
 pub mod demo_image;
 pub mod encryption;
@@ -27,6 +26,8 @@ pub mod node_role;
 pub mod pod_validation;
 pub mod progress;
 pub mod reach;
+#[doc(hidden)]
+pub mod role_arguments;
 pub mod role_logs;
 pub mod roles;
 pub mod scheduler;

@@ -13,18 +13,17 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use kube_api::pki::Identity;
-use kube_api::serve::{ClientCertificate, ServeConfig, serve, tls_config, tls_config_with};
-use kube_cluster_compose::Failure;
+use kube_api::serve::{tls_config, tls_config_with};
+use kube_cluster_compose::{Failure, kubelets};
 use kube_node::Agent;
 use kube_node::adapter::cri::{CgroupDriver, CriConfig, CriRuntime};
 use kube_node::identity::ServingIdentity;
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
 use kube_node::seam::NetworkPlugin;
-use kube_node::server::{Allowed, Peer};
+use kube_node::server::Allowed;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tower::ServiceExt;
 
 use crate::demo_image;
 
@@ -109,19 +108,9 @@ pub async fn serve_kubelet_as(
     serve_kubelet_at(agent, Shown::Newest(identity), ca_pem, anywhere(port), shutdown).await
 }
 
-/// [`serve_kubelet`] with a certificate in files that are renewed while the kubelet runs.
+/// A port on all of the machine's addresses.
 #[doc(hidden)]
-pub async fn serve_kubelet_from(
-    agent: &Agent,
-    files: Arc<kube_api::serve::IdentityFiles>,
-    ca_pem: &str,
-    port: u16,
-    shutdown: CancellationToken,
-) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
-    serve_with(agent, tls_config_with(files, ca_pem)?, anywhere(port), shutdown).await
-}
-
-fn anywhere(port: u16) -> SocketAddr {
+pub fn anywhere(port: u16) -> SocketAddr {
     let has_ipv6 = std::net::UdpSocket::bind(("::", 0)).is_ok();
     if has_ipv6 { SocketAddr::from(([0_u16; 8], port)) } else { SocketAddr::from(([0, 0, 0, 0], port)) }
 }
@@ -146,27 +135,26 @@ pub async fn serve_kubelet_at(
     address: SocketAddr,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
+    let (listener, tls) = kubelet_listener(shown, ca_pem, address).await?;
+    Ok(kubelets::serve_tls(agent.server(Allowed::default()), listener, tls, shutdown))
+}
+
+/// The arguments of [`Node::listen`](kube_cluster_compose::Node::listen).
+#[doc(hidden)]
+pub async fn kubelet_listener(
+    shown: Shown<'_>,
+    ca_pem: &str,
+    address: SocketAddr,
+) -> Result<(TcpListener, Arc<rustls::ServerConfig>), Failure> {
     let tls = match shown {
         Shown::Always(identity) => tls_config(identity, ca_pem)?,
         Shown::Newest(identity) => tls_config_with(identity.resolver(), ca_pem)?,
     };
-    serve_with(agent, tls, address, shutdown).await
+    Ok((bind(address).await?, tls))
 }
 
-async fn serve_with(
-    agent: &Agent,
-    tls: Arc<rustls::ServerConfig>,
-    address: SocketAddr,
-    shutdown: CancellationToken,
-) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
-    let listener = TcpListener::bind(address).await;
-    let listener = listener.map_err(|error| format!("port {}: {error}", address.port()))?;
-    let service = agent.server(Allowed::default()).map_request(|mut request: http::Request<_>| {
-        if let Some(certificate) = request.extensions_mut().remove::<ClientCertificate>() {
-            let peer = Peer { user: certificate.common_name, groups: certificate.organizations };
-            request.extensions_mut().insert(peer);
-        }
-        request
-    });
-    Ok(serve(listener, tls, service, ServeConfig::default(), shutdown))
+/// Listens, with the port in the error.
+#[doc(hidden)]
+pub async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
+    Ok(TcpListener::bind(address).await.map_err(|error| format!("port {}: {error}", address.port()))?)
 }

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use crate::role_logs;
 
 /// Prints one line per component as it becomes ready, with the milliseconds since the step before and since the start.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Progress {
     start: Instant,
     last: Instant,

@@ -13,6 +13,8 @@ use kube::{Client, Config};
 use tower::BoxError;
 use tower::util::MapErrLayer;
 
+pub use kube_cluster_compose::explained;
+
 use self::proxy::{Route, proxies};
 
 /// No answer from a server.
@@ -53,25 +55,6 @@ pub fn client(config: Config) -> kube::Result<Client> {
 pub fn user_agent(program: &str) -> (http::HeaderName, HeaderValue) {
     let name = HeaderValue::from_str(&format!("{program}/{}", env!("CARGO_PKG_VERSION")));
     (USER_AGENT, name.unwrap_or(HeaderValue::from_static("unknown")))
-}
-
-/// An error with its causes in one line, each said once.
-pub fn explained(error: &(dyn Error + 'static)) -> String {
-    let (mut text, mut next) = (String::new(), Some(error));
-    while let Some(cause) = next {
-        next = cause.source();
-        let said = match cause.downcast_ref::<kube::Error>() {
-            Some(kube::Error::Api(status)) => status.message.clone(),
-            // What comes next says it without the name of a type.
-            Some(kube::Error::Service(_)) => continue,
-            _ => cause.to_string(),
-        };
-        if !text.contains(&said) {
-            text.push_str(if text.is_empty() { "" } else { ": " });
-            text.push_str(&said);
-        }
-    }
-    text
 }
 
 #[cfg(test)]

@@ -43,8 +43,7 @@ pub fn read<F: CommandFactory + FromArgMatches>(ignored: &[Ignored]) -> Result<F
 }
 
 #[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
-#[doc(hidden)]
-pub fn note_ignored(ignored: &[Ignored], matches: &clap::ArgMatches) {
+pub(crate) fn note_ignored(ignored: &[Ignored], matches: &clap::ArgMatches) {
     for (name, reason) in with_logs(ignored).filter(|(name, _)| matches.contains_id(name)) {
         eprintln!("note: --{name} has no effect: {reason}");
     }
@@ -92,4 +91,33 @@ pub fn level(v: Option<u8>) -> Option<&'static str> {
 pub fn ended(error: &clap::Error) -> ExitCode {
     _ = error.print();
     if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+}
+
+/// An error of clap without its usage.
+#[doc(hidden)]
+pub fn cause(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let cause = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
+    cause.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// A question that names the flag most like `key`, if there is one.
+#[doc(hidden)]
+pub fn nearest(command: &clap::Command, key: &str) -> String {
+    let error = command
+        .clone()
+        .no_binary_name(true)
+        .try_get_matches_from([format!("--{}", key.to_lowercase().replace(['_', '.'], "-"))])
+        .err();
+    let suggested = error
+        .as_ref()
+        .and_then(|error| error.get(clap::error::ContextKind::SuggestedArg))
+        .map(ToString::to_string);
+    let plain = |text: &str| text.to_lowercase().replace(['-', '_', '.'], "");
+    let respelled = command
+        .get_arguments()
+        .map(|arg| arg.get_long().unwrap_or(arg.get_id().as_str()))
+        .find(|name| plain(name) == plain(key));
+    let nearest = respelled.or(suggested.as_deref().map(|flag| flag.trim_start_matches('-')));
+    nearest.map(|name| format!("; did you mean {name:?}?")).unwrap_or_default()
 }

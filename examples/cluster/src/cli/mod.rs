@@ -2,10 +2,11 @@
 //!
 //! Linux only. Each binary is a `main` that calls [`cluster::main`] or one of [`programs`].
 
-pub use kube_cluster_compose::{Failure, gated_network, kubelets as agents, rbac as rights, volumes};
-pub use kube_cluster_machine as cluster;
+pub mod cluster;
+
+pub use kube_cluster_compose::{Failure, cores, gated_network, kubelets as agents, rbac as rights, volumes};
 pub use kube_cluster_programs::{
-    Allocator, accounts, audit_flags, authorizers as deciders, binaries as programs, client, cores, demo,
+    Allocator, accounts, audit_flags, authorizers as deciders, binaries as programs, client, demo,
     demo_image, encryption, etcd, etcd_member, etcdctl, health, host as machine, kubeconfig, node_identity,
     node_role, pod_validation, progress, reach, role_logs, roles, scheduler, served, serving_flags,
     state_dir, stock_flags, tls_flags, users,

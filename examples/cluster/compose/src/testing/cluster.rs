@@ -10,7 +10,6 @@ use kube_api::User;
 use super::faults::Faults;
 use super::node::Scripts;
 use super::{Fault, Script, TestBuilder, TestNode};
-use crate::clients::Clients;
 use crate::{Cluster, clients};
 
 /// A cluster for one test; see [the module](super). It dereferences to its [`Cluster`], and stops when it is dropped.
@@ -42,8 +41,8 @@ impl TestCluster {
 
     /// A client of this user for the code under test, with the permissions that RBAC gives it.
     pub fn client_as(&self, user: User) -> Client {
-        let transport = self.faults.clone().before(self.cluster.clients.transport.clone());
-        Clients { transport, privileged: false }.client(user, "test")
+        let transport = self.faults.clone().before(self.cluster.transport.clone());
+        clients::in_process(transport, user, "test")
     }
 
     /// A client of a ServiceAccount for the code under test: it finds the rules that your ClusterRole lacks.

@@ -15,9 +15,10 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::{host, json_file, reach};
 use tokio::time::{Instant, sleep};
 
-use super::{Flags, Parts};
+use crate::MachineConfig;
 use apply::{Applied, Applier};
 use directory::Listing;
+use kube_cluster_compose::Supervisor;
 
 const INVENTORY: &str = "addons.json";
 /// After this time, what somebody has changed or deleted is put right.
@@ -28,16 +29,16 @@ const RETRY: Duration = Duration::from_secs(4);
 /// The objects by UID, each with the name of its file.
 type Inventory = BTreeMap<String, (String, Applied)>;
 
-pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) -> Result<(), Failure> {
-    let dir = flags.addons_dir.clone().unwrap_or_else(|| flags.data_dir.join("addons"));
-    if flags.addons_dir.is_some() && !dir.exists() {
+pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &Supervisor) -> Result<(), Failure> {
+    let dir = machine.control_plane.addons_dir.clone().unwrap_or_else(|| machine.data_dir.join("addons"));
+    if machine.control_plane.addons_dir.is_some() && !dir.exists() {
         tracing::warn!("--addons-dir {} does not exist, and is created empty", dir.display());
     }
     // A directory that cannot be made is reported by the listing, and may come later.
     let _ = std::fs::create_dir_all(&dir);
-    let inventory = flags.data_dir.join(INVENTORY);
+    let inventory = machine.data_dir.join(INVENTORY);
     let addons = Addons { admin, applied: json_file::read(&inventory)?.unwrap_or_default(), dir, inventory };
-    parts.beside("addons", addons.run());
+    supervisor.spawn_until_shutdown("addons", addons.run());
     Ok(())
 }
 

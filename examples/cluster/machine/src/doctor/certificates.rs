@@ -49,8 +49,8 @@ pub(super) async fn clock(dir: &Path) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Level;
     use super::*;
+    use crate::doctor::Level;
 
     #[test]
     fn a_certificate_is_named_before_it_expires() {

@@ -6,7 +6,7 @@ use std::path::Path;
 use kube_cluster_programs::host;
 
 use super::Finding;
-use crate::{Flags, Runtime};
+use crate::{MachineConfig, Runtime};
 
 const OLDEST: (u32, u32) = (5, 13);
 /// Kernel options, each with its module.
@@ -24,13 +24,13 @@ const OPTIONS: [(&str, &str); 10] = [
 ];
 const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 
-pub(super) fn kernel(flags: &Flags) -> Vec<Finding> {
+pub(super) fn kernel(machine: &MachineConfig) -> Vec<Finding> {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     let mut numbers = release.split(['.', '-']).map(|number| number.parse().unwrap_or_default());
     let is_old = numbers.next().zip(numbers.next()).is_some_and(|version| version < OLDEST);
     let old = is_old
         .then(|| Finding::failure(format!("Linux {release} is older than 5.13"), "install a newer kernel"));
-    let simulated = (!host::is_root() && flags.runtime() == Runtime::Fake)
+    let simulated = (!host::is_root() && machine.runtime() == Runtime::Fake)
         .then(|| Finding::warning("not root: containers would be simulated", "run as root"));
     Finding::all([old, modules(&release), simulated].into_iter().flatten(), format!("Linux {release}"))
 }

@@ -9,7 +9,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
 
-use super::{Flags, join, ranges};
+use crate::{MachineConfig, join, ranges};
 pub(super) use disk::pressure as disk_pressure;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl Finding {
 
 /// The cluster or node that is asked about.
 struct Target {
-    flags: Flags,
+    machine: MachineConfig,
     /// It has never been started.
     is_new: bool,
     is_worker: bool,
@@ -71,30 +71,35 @@ struct Target {
 }
 
 impl Target {
-    fn of(flags: Flags) -> Result<Self, Failure> {
-        let joined = join::flags_of(&flags.data_dir)?;
-        let is_worker = joined.is_some() && !flags.data_dir.join("pki/ca.key").exists();
-        let known = joined.map_or_else(|| ranges::remembered(&flags), |joined| Ok(Some(joined)))?;
+    fn of(machine: MachineConfig) -> Result<Self, Failure> {
+        let joined = join::has_joined(&machine.data_dir)
+            .then(|| MachineConfig::stored(&machine.data_dir))
+            .transpose()?;
+        let is_worker = joined.is_some() && !machine.data_dir.join("pki/ca.key").exists();
+        let known = joined.map_or_else(|| ranges::remembered(&machine), |joined| Ok(Some(joined)))?;
         let (is_new, runs) = (
-            !flags.data_dir.join("pki").exists() && known.is_none(),
-            state_dir::holder(&flags.data_dir).is_some(),
+            !machine.data_dir.join("pki").exists() && known.is_none(),
+            state_dir::holder(&machine.data_dir).is_some(),
         );
-        Ok(Self { flags: known.unwrap_or(flags), is_new, is_worker, runs })
+        Ok(Self { machine: known.unwrap_or(machine), is_new, is_worker, runs })
     }
 }
 
-/// Prints every finding; fails if one is a failure.
-pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
-    let patient = Target::of(flags)?;
+/// Checks whether this host can run a machine so configured, and prints every finding with its remedy. Changes nothing.
+///
+/// # Errors
+/// If a finding is a failure.
+pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
+    let patient = Target::of(machine)?;
     let checks = [
-        ("kernel", kernel::kernel(&patient.flags)),
+        ("kernel", kernel::kernel(&patient.machine)),
         ("cgroups", kernel::cgroups()),
         ("firewall", network::firewall(&patient).await),
         ("ports", network::ports(&patient)),
         ("ranges", network::address_ranges(&patient)),
-        ("clock", certificates::clock(&patient.flags.data_dir).await),
-        ("disk", disk::check(&patient.flags)),
-        ("certificates", certificates::check(&patient.flags.data_dir)),
+        ("clock", certificates::clock(&patient.machine.data_dir).await),
+        ("disk", disk::check(&patient.machine)),
+        ("certificates", certificates::check(&patient.machine.data_dir)),
     ];
     let findings =
         checks.iter().flat_map(|(subject, findings)| findings.iter().map(move |finding| (subject, finding)));

@@ -7,18 +7,18 @@ use kube_cluster_programs::host;
 use kube_node::network::firewall::Finding as Firewall;
 
 use super::{Finding, Target};
-use crate::{Flags, dns, host_setup, ranges};
+use crate::{MachineConfig, dns, host_setup, ranges};
 
-pub(super) async fn firewall(Target { flags, runs, .. }: &Target) -> Vec<Finding> {
+pub(super) async fn firewall(Target { machine, runs, .. }: &Target) -> Vec<Finding> {
     if !host::is_root() {
         return vec![Finding::warning("only root can read it", "run as root")];
     }
-    let found = match host_setup::firewall(flags).inspect().await {
+    let found = match host_setup::firewall(machine).inspect().await {
         Ok(found) => found,
         Err(error) => return vec![Finding::failure(error.to_string(), "load the module nf_tables")],
     };
     let findings = found.iter().map(|finding| match finding {
-        Firewall::Blocked { firewall, can_open: true, .. } if flags.manages_firewall() && !runs => {
+        Firewall::Blocked { firewall, can_open: true, .. } if machine.manages_firewall() && !runs => {
             Finding::ok(format!("{firewall} gets rules for the interfaces of pods at the start"))
         }
         Firewall::Blocked { firewall, remedy, .. } => {
@@ -27,17 +27,22 @@ pub(super) async fn firewall(Target { flags, runs, .. }: &Target) -> Vec<Finding
         open => Finding::ok(open.to_string()),
     });
     Finding::all(
-        findings.chain(found.iter().filter_map(|finding| for_others(finding, flags))),
+        findings.chain(found.iter().filter_map(|finding| for_others(finding, machine))),
         "none that drops by default",
     )
 }
 
 /// Ports are the administrator's to open, and matter only if there are other machines.
-fn for_others(finding: &Firewall, flags: &Flags) -> Option<Finding> {
+fn for_others(finding: &Firewall, machine: &MachineConfig) -> Option<Finding> {
     let (Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. }) = finding else { return None };
-    let ports = [flags.secure_port, flags.kubelet_port, flags.ingress_http_port, flags.ingress_https_port];
+    let ports = [
+        machine.control_plane.secure_port,
+        machine.kubelet_port(),
+        machine.cluster.ingress_http_port,
+        machine.cluster.ingress_https_port,
+    ];
     let ports: Vec<_> = ports.iter().filter(|port| **port != 0).map(u16::to_string).collect();
-    let (ufw, firewalld, pods) = (ports.join(","), ports.join("/tcp,"), flags.cluster_cidr);
+    let (ufw, firewalld, pods) = (ports.join(","), ports.join("/tcp,"), machine.ranges.pods);
     let commands = match firewall.as_str() {
         "ufw" => format!("ufw allow {ufw}/tcp; ufw allow 8472/udp"),
         "firewalld" => format!(
@@ -49,17 +54,17 @@ fn for_others(finding: &Firewall, flags: &Flags) -> Option<Finding> {
     Some(Finding::ok(format!("for other machines: {commands}")))
 }
 
-pub(super) fn ports(Target { flags, runs, is_worker, .. }: &Target) -> Vec<Finding> {
+pub(super) fn ports(Target { machine, runs, is_worker, .. }: &Target) -> Vec<Finding> {
     if *runs {
         return vec![Finding::ok("the cluster is running")];
     }
     // The port, its user, its flag, and whether a start fails without it.
     let ports = [
-        (flags.kubelet_port, "the kubelet", Some("kubelet-port"), true),
+        (machine.kubelet_port(), "the kubelet", Some("kubelet-port"), true),
         (dns::PORT, "cluster DNS", None, true),
-        (flags.secure_port, "the API server", Some("secure-port"), true),
-        (flags.ingress_http_port, "Ingresses", Some("ingress-http-port"), false),
-        (flags.ingress_https_port, "Ingresses", Some("ingress-https-port"), false),
+        (machine.control_plane.secure_port, "the API server", Some("secure-port"), true),
+        (machine.cluster.ingress_http_port, "Ingresses", Some("ingress-http-port"), false),
+        (machine.cluster.ingress_https_port, "Ingresses", Some("ingress-https-port"), false),
         (2379, "etcdctl", None, false),
     ];
     let ports = ports.iter().take(if *is_worker { 2 } else { ports.len() }).filter(|(port, ..)| *port != 0);
@@ -79,11 +84,11 @@ pub(super) fn ports(Target { flags, runs, is_worker, .. }: &Target) -> Vec<Findi
     Finding::all(taken, format!("{} are free", numbers.join(", ")))
 }
 
-pub(super) fn address_ranges(Target { flags, is_new, .. }: &Target) -> Vec<Finding> {
+pub(super) fn address_ranges(Target { machine, is_new, .. }: &Target) -> Vec<Finding> {
     let checked = || {
-        let chosen = if *is_new { ranges::first(flags, drop)? } else { ranges::of(flags) };
+        let chosen = if *is_new { ranges::first(machine, drop)? } else { ranges::of(machine) };
         let remedy = "move the machine to another network, or narrow the range with its flag";
-        let conflicts = ranges::conflicts(chosen, &ranges::networks(flags)?).into_iter();
+        let conflicts = ranges::conflicts(chosen, &ranges::networks(machine)?).into_iter();
         let [services, pods, balancers] = chosen;
         let well = format!("Services {services}, pods {pods}, load balancers {balancers}");
         Ok(Finding::all(conflicts.map(|conflict| Finding::warning(conflict, remedy)), well))

@@ -11,39 +11,39 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 /// Both below `pki`, where static pods and backups find them.
-pub(super) const CONFIGURATION: &str = "encryption.yaml";
+pub(crate) const CONFIGURATION: &str = "encryption.yaml";
 const FILE: &str = "encryption-keys.json";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Keyring {
+pub(crate) struct Keyring {
     /// Grows with every change.
-    pub(super) generation: u64,
+    pub(crate) generation: u64,
     /// The oldest first. All decrypt.
-    pub(super) keys: Vec<Key>,
+    pub(crate) keys: Vec<Key>,
     /// The name of the one that encrypts, if any does.
-    pub(super) active: Option<String>,
+    pub(crate) active: Option<String>,
     /// Whether all Secrets have been written since that was chosen.
-    pub(super) is_rewritten: bool,
+    pub(crate) is_rewritten: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Key {
-    pub(super) name: String,
+pub(crate) struct Key {
+    pub(crate) name: String,
     secret: String,
 }
 
-pub(super) fn random<const N: usize>() -> Result<[u8; N], Failure> {
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], Failure> {
     Ok(ring::rand::generate(&ring::rand::SystemRandom::new())
         .map_err(|_| "failed to generate random bytes")?
         .expose())
 }
 
 impl Keyring {
-    pub(super) fn read(pki: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read(pki: &Path) -> Result<Self, Failure> {
         Ok(json_file::read(&pki.join(FILE))?.unwrap_or_default())
     }
 
-    pub(super) fn write(&self, pki: &Path) -> Result<(), Failure> {
+    pub(crate) fn write(&self, pki: &Path) -> Result<(), Failure> {
         if self.generation > Self::read(pki)?.generation {
             json_file::write(&pki.join(FILE), self)?;
         }
@@ -56,7 +56,7 @@ impl Keyring {
     }
 
     /// Adds a key that does not encrypt yet; its name.
-    pub(super) fn add(&mut self) -> Result<String, Failure> {
+    pub(crate) fn add(&mut self) -> Result<String, Failure> {
         let name = format!("key-{}", self.generation + 1);
         self.keys.push(Key { name: name.clone(), secret: STANDARD.encode(random::<32>()?) });
         Ok(name)
@@ -73,7 +73,7 @@ impl Keyring {
     }
 
     /// As an API server's metrics show it when it has loaded these keys.
-    pub(super) fn digest(&self) -> String {
+    pub(crate) fn digest(&self) -> String {
         let hash = digest(&SHA256, self.configuration().as_bytes());
         hash.as_ref().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
     }

@@ -5,9 +5,8 @@
 //! server has loaded it. A key encrypts only after all can decrypt with it. Once all Secrets are rewritten, each machine erases the
 //! earlier versions from its store's files before it confirms.
 
-mod command;
-mod keyring;
-mod published;
+pub(crate) mod keyring;
+pub(crate) mod published;
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -17,27 +16,26 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::{host, json_file, reach};
+use kube_cluster_programs::{json_file, reach};
 use kube_ctrl_informer::{Known, Source, seed_for};
 
-use super::maintenance::store;
-use super::{Flags, Parts, Store};
+use crate::maintenance::store;
+use crate::{MachineConfig, Store};
 use keyring::{CONFIGURATION, Keyring};
+use kube_cluster_compose::Supervisor;
 use published::Published;
-
-pub(super) use command::EncryptionCommand;
 
 /// Between two looks while something is under way, and otherwise.
 const POLL_INTERVAL: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(60)];
 
-fn is_managed(flags: &Flags) -> bool {
-    !flags.options.has_encryption() && flags.store != Store::Memory
+fn is_managed(machine: &MachineConfig) -> bool {
+    !machine.roles.has_encryption() && machine.control_plane.store != Store::Memory
 }
 
 /// What an API server is told that finds the cluster's certificates in `pki`.
-pub(super) fn arguments(flags: &Flags, pki: &Path) -> Vec<String> {
+pub(super) fn arguments(machine: &MachineConfig, pki: &Path) -> Vec<String> {
     let file = format!("--encryption-provider-config={}", pki.join(CONFIGURATION).display());
-    if is_managed(flags) {
+    if is_managed(machine) {
         vec![file, "--encryption-provider-config-reload-interval=2s".to_owned()]
     } else {
         Vec::new()
@@ -45,9 +43,9 @@ pub(super) fn arguments(flags: &Flags, pki: &Path) -> Vec<String> {
 }
 
 /// Writes the file, before the API server starts.
-pub(super) fn prepare(flags: &Flags) -> Result<(), Failure> {
-    let pki = flags.data_dir.join("pki");
-    if !is_managed(flags) {
+pub(super) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
+    let pki = machine.data_dir.join("pki");
+    if !is_managed(machine) {
         return json_file::remove(&pki.join(CONFIGURATION));
     }
     DirBuilder::new().recursive(true).mode(0o700).create(&pki)?;
@@ -55,23 +53,23 @@ pub(super) fn prepare(flags: &Flags) -> Result<(), Failure> {
 }
 
 /// Gets the keys for a machine that joins the control plane.
-pub(super) async fn fetch(flags: &Flags, admin: &Client) -> Result<(), Failure> {
-    let (pki, published) = (flags.data_dir.join("pki"), Published::get(admin).await?);
+pub(super) async fn fetch(machine: &MachineConfig, admin: &Client) -> Result<(), Failure> {
+    let (pki, published) = (machine.data_dir.join("pki"), Published::get(admin).await?);
     published.map_or(Ok(()), |published| published.open(&pki)?.write(&pki))
 }
 
 /// Follows the published keys.
-pub(super) fn start(flags: &Flags, admin: Client, parts: &mut Parts) {
-    if !is_managed(flags) {
+pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &Supervisor) {
+    if !is_managed(machine) {
         return;
     }
-    let (pki, node) = (flags.data_dir.join("pki"), host::host_name());
-    let mut own_store = (!matches!(flags.store, Store::Etcd(_)))
-        .then(|| OwnStore { data_dir: flags.data_dir.clone(), erased_for: None });
+    let (pki, node) = (machine.data_dir.join("pki"), machine.node_name());
+    let mut own_store = (!machine.has_external_store())
+        .then(|| OwnStore { data_dir: machine.data_dir.clone(), erased_for: None });
     let source = Source::new(admin.clone(), "/api/v1/namespaces/kube-system/configmaps", seed_for(&node));
     let mut known =
         Known::<ConfigMap, _>::of(source.fields(format!("metadata.name={}", published::NAME)), Published::of);
-    parts.beside("encryption", async move {
+    supervisor.spawn_until_shutdown("encryption", async move {
         let (mut is_settled, mut told) = (true, None);
         loop {
             let published = known.changed(Some(POLL_INTERVAL[usize::from(is_settled)])).await.values().next();

@@ -16,13 +16,13 @@ use serde_json::json;
 use super::keyring::{Keyring, random};
 
 /// In `kube-system`.
-pub(super) const NAME: &str = "cluster-encryption";
+pub(crate) const NAME: &str = "cluster-encryption";
 /// That secret, below `pki`.
 const SHARED: &str = "front-proxy/ca.key";
 
 /// The ConfigMap: `sealed`, its `generation`, and for each node the generation that its API server has loaded.
 #[derive(PartialEq)]
-pub(super) struct Published {
+pub(crate) struct Published {
     data: BTreeMap<String, String>,
     version: Option<String>,
 }
@@ -41,11 +41,11 @@ fn ciphers(pki: &Path) -> Result<Vec<LessSafeKey>, Failure> {
 }
 
 impl Published {
-    pub(super) fn of(map: &ConfigMap) -> Option<Self> {
+    pub(crate) fn of(map: &ConfigMap) -> Option<Self> {
         Some(Self { data: map.data.clone()?, version: map.metadata.resource_version.clone() })
     }
 
-    pub(super) async fn get(admin: &Client) -> Result<Option<Self>, Failure> {
+    pub(crate) async fn get(admin: &Client) -> Result<Option<Self>, Failure> {
         let map = objects::namespaced::<ConfigMap>(admin, "kube-system").get_opt(NAME).await?;
         Ok(map.map(|map| Self {
             data: serde_json::from_value(map.data["data"].clone()).unwrap_or_default(),
@@ -54,7 +54,7 @@ impl Published {
     }
 
     /// Publishes `keyring`, unless somebody has changed what was there `before`.
-    pub(super) async fn put(
+    pub(crate) async fn put(
         admin: &Client,
         before: Option<&Self>,
         keyring: &Keyring,
@@ -77,7 +77,7 @@ impl Published {
         Ok(())
     }
 
-    pub(super) async fn confirm(admin: &Client, node: &str, generation: u64) -> Result<(), Failure> {
+    pub(crate) async fn confirm(admin: &Client, node: &str, generation: u64) -> Result<(), Failure> {
         let patch = Patch::Merge(json!({"data": {format!("node.{node}"): generation.to_string()}}));
         Ok(objects::namespaced::<ConfigMap>(admin, "kube-system")
             .patch(NAME, &PatchParams::default(), &patch)
@@ -85,7 +85,7 @@ impl Published {
             .map(drop)?)
     }
 
-    pub(super) fn open(&self, pki: &Path) -> Result<Keyring, Failure> {
+    pub(crate) fn open(&self, pki: &Path) -> Result<Keyring, Failure> {
         let sealed = STANDARD.decode(self.data.get("sealed").map_or("", String::as_str))?;
         let text = ciphers(pki)?.iter().find_map(|cipher| {
             let (nonce, text) = sealed.split_first_chunk()?;
@@ -99,16 +99,16 @@ impl Published {
         )?)
     }
 
-    pub(super) fn generation(&self) -> u64 {
+    pub(crate) fn generation(&self) -> u64 {
         self.number("generation")
     }
 
-    pub(super) fn confirmed_by(&self, node: &str) -> u64 {
+    pub(crate) fn confirmed_by(&self, node: &str) -> u64 {
         self.number(&format!("node.{node}"))
     }
 
     /// Whether any node has loaded the published keys.
-    pub(super) fn is_confirmed(&self) -> bool {
+    pub(crate) fn is_confirmed(&self) -> bool {
         self.data.keys().any(|key| key.starts_with("node.") && self.number(key) == self.generation())
     }
 

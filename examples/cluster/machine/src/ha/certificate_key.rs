@@ -9,7 +9,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 /// A key of AES-256-GCM. A person carries it to the next machine; the cluster never sees it.
 #[derive(Clone)]
-pub(crate) struct CertificateKey([u8; 32]);
+pub struct CertificateKey([u8; 32]);
 
 impl CertificateKey {
     pub(super) fn generate() -> Result<Self, Failure> {

@@ -7,7 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
-use crate::Flags;
+use crate::MachineConfig;
 use crate::maintenance::state;
 
 const FILE: &str = "control-plane.json";
@@ -38,9 +38,10 @@ pub(super) fn url(address: IpAddr, port: u16) -> String {
 }
 
 impl Membership {
-    pub(crate) fn first(node: String, flags: &Flags) -> Self {
-        let authorization_mode = flags.authorization_mode.iter().map(ToString::to_string).collect();
-        let (address, secure_port) = (flags.advertise_address(), flags.secure_port);
+    pub(crate) fn first(node: String, machine: &MachineConfig) -> Self {
+        let authorization_mode =
+            machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
+        let (address, secure_port) = (machine.advertise_address(), machine.control_plane.secure_port);
         let token = Some(uuid::Uuid::new_v4().to_string());
         Self { node, address, sponsor: None, votes: false, token, secure_port, authorization_mode }
     }
@@ -62,12 +63,15 @@ impl Membership {
         [state::FILE, FILE].iter().try_for_each(|file| json_file::remove(&dir.join(file)))
     }
 
-    /// The flags with what all these machines have agreed on.
-    pub(crate) fn over(&self, flags: Flags) -> Result<Flags, Failure> {
-        let authorization_mode =
+    /// Sets what all control plane nodes have agreed on, and the name by which they know this one.
+    pub(crate) fn apply(&self, mut machine: MachineConfig) -> Result<MachineConfig, Failure> {
+        let config = &mut machine.control_plane;
+        config.authorization_modes =
             self.authorization_mode.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
-        let (advertise_address, secure_port) = (Some(self.address), self.secure_port);
-        Ok(Flags { static_pods: true, advertise_address, secure_port, authorization_mode, ..flags })
+        (config.static_pods, config.advertise_address, config.secure_port) =
+            (true, Some(self.address), self.secure_port);
+        machine.node.name = Some(self.node.clone());
+        Ok(machine)
     }
 
     /// The API server of one of the machines.
@@ -102,6 +106,9 @@ impl Membership {
 
     #[cfg(test)]
     pub(crate) fn example() -> Self {
-        Self::first("one".into(), &clap::Parser::parse_from(["cluster", "--node-ip", "192.0.2.1"]))
+        Self::first(
+            "one".into(),
+            &MachineConfig::example(|machine| machine.node.ip = Some([192, 0, 2, 1].into())),
+        )
     }
 }

@@ -15,14 +15,14 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use tokio::time::{Instant, sleep};
 
-pub(super) use certificate_key::CertificateKey;
+pub use certificate_key::CertificateKey;
 pub(super) use etcd_members::EtcdMembers;
 pub(super) use membership::Membership;
 pub(super) use promotion::{ask, asked, with_membership};
 pub(super) use shared_keys::SharedKeys;
 
 /// The label of these machines' nodes.
-pub(super) const LABEL: &str = "node-role.kubernetes.io/control-plane";
+pub(crate) const LABEL: &str = kube_cluster_compose::CONTROL_PLANE_LABEL;
 
 /// Tries until it works, for three minutes; then the last failure counts.
 pub(super) async fn retry<T, F: Future<Output = Result<T, Failure>>>(

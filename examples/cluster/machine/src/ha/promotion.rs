@@ -10,10 +10,10 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
-use kube_cluster_programs::{host, json_file, kubeconfig};
+use kube_cluster_programs::{json_file, kubeconfig};
 
 use super::{LABEL, Membership, retry};
-use crate::{Flags, MaintenanceFlags, Runtime, Store, join};
+use crate::{MachineConfig, Runtime, Store};
 
 const REQUEST_FILE: &str = "control-plane.wish";
 
@@ -50,46 +50,42 @@ async fn request(dir: &Path) -> Result<Membership, Failure> {
 }
 
 /// Waits until this machine has been asked to take a seat, and has. It counts from the next start on.
-pub(crate) async fn asked(flags: &Flags) -> Result<(), Failure> {
-    let request = flags.data_dir.join(REQUEST_FILE);
+pub(crate) async fn asked(machine: &MachineConfig) -> Result<(), Failure> {
+    let request = machine.data_dir.join(REQUEST_FILE);
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         if !fs::metadata(&request).is_ok_and(|request| request.len() == 0)
-            || Membership::read(&flags.data_dir)?.is_some()
+            || Membership::read(&machine.data_dir)?.is_some()
         {
             continue;
         }
-        match check(flags) {
-            Ok(()) => return Membership::first(host::host_name(), flags).write(&flags.data_dir),
+        match check(machine) {
+            Ok(()) => return Membership::first(machine.node_name(), machine).write(&machine.data_dir),
             Err(why) => kubeconfig::replace(&request, &why)?,
         }
     }
 }
 
-/// What the flags mean on a machine that may have a seat. If so, it goes by the name of that from now on.
-pub(crate) fn with_membership(flags: Flags) -> Result<Flags, Failure> {
-    let Some(membership) = Membership::read(&flags.data_dir)? else { return Ok(flags) };
-    let mut flags = membership.over(flags)?;
-    if join::refuse_joined(&flags.data_dir).is_err() {
-        flags.maintenance = MaintenanceFlags::stored(&flags.data_dir)?;
-    }
-    check(&flags)?;
-    host::override_host_name(&membership.node);
-    Ok(flags)
+/// The configuration with the machine's membership, if it has one.
+pub(crate) fn with_membership(machine: MachineConfig) -> Result<MachineConfig, Failure> {
+    let Some(membership) = Membership::read(&machine.data_dir)? else { return Ok(machine) };
+    let machine = membership.apply(machine)?;
+    check(&machine)?;
+    Ok(machine)
 }
 
 /// Why a machine with these flags can have no seat.
-pub(super) fn check(flags: &Flags) -> Result<(), String> {
+pub(super) fn check(machine: &MachineConfig) -> Result<(), String> {
     let obstacles = [
-        (flags.runtime() != Runtime::Embedded, "needs the embedded runtime, and so root"),
-        (flags.store != Store::Embedded, "needs the embedded store"),
-        (flags.nodes > 0, "cannot be used with --nodes"),
+        (machine.runtime() != Runtime::Embedded, "needs the embedded runtime, and so root"),
+        (machine.control_plane.store != Store::Embedded, "needs the embedded store"),
+        (machine.control_plane.simulated_nodes > 0, "cannot be used with --nodes"),
         (
-            flags.encryption.encryption_provider_config.is_some(),
-            "cannot be used with --encryption-provider-config",
+            machine.backends.changes_control_plane(),
+            "would run without this program's own store and control plane changes",
         ),
         (
-            flags.advertise_address().is_loopback(),
+            machine.advertise_address().is_loopback(),
             "needs an address that the other machines can reach: set --node-ip",
         ),
     ];
@@ -99,16 +95,18 @@ pub(super) fn check(flags: &Flags) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
 
-    /// What a cluster with these flags answers.
-    async fn answer(more: &str) -> Result<Membership, Failure> {
+    type Change = fn(&mut MachineConfig);
+
+    /// The answer of a running machine with this configuration.
+    async fn answer(change: Change) -> Result<Membership, Failure> {
         let dir = tempfile::tempdir().unwrap();
-        let line = format!("cluster --runtime embedded --node-ip 192.0.2.1 {more}");
-        let flags = Flags { data_dir: dir.path().into(), ..Flags::parse_from(line.split_whitespace()) };
-        tokio::spawn(async move { asked(&flags).await });
+        let mut machine = MachineConfig::new(dir.path());
+        (machine.node.runtime, machine.node.ip) = (Some(Runtime::Embedded), Some([192, 0, 2, 1].into()));
+        change(&mut machine);
+        tokio::spawn(async move { asked(&machine).await });
         let answer = request(dir.path()).await;
         assert_eq!(
             fs::read_dir(dir.path()).unwrap().count(),
@@ -119,19 +117,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_first_machine_takes_a_seat_or_says_why_not() {
-        let membership = answer("--secure-port 7443").await.unwrap().next("two", [192, 0, 2, 2].into());
-        assert_eq!(
-            membership.over(Flags::parse_from(["cluster"])).unwrap().server(),
-            "https://192.0.2.2:7443"
-        );
-        for (flag, why) in [
-            ("--store memory", "embedded store"),
-            ("--nodes 1", "--nodes"),
-            ("--encryption-provider-config /e", "--encryption"),
-            ("--advertise-address 127.0.0.1", "an address"),
-        ] {
-            assert!(answer(flag).await.unwrap_err().to_string().contains(why), "{flag}");
+    async fn first_machine_becomes_a_member_or_says_why_not() {
+        let first = answer(|machine| machine.control_plane.secure_port = 7443).await.unwrap();
+        let second = first.next("two", [192, 0, 2, 2].into());
+        assert_eq!(second.apply(MachineConfig::new("/data")).unwrap().server(), "https://192.0.2.2:7443");
+        let obstacles: [(Change, &str); 4] = [
+            (|machine| machine.control_plane.store = Store::Memory, "embedded store"),
+            (|machine| machine.control_plane.simulated_nodes = 1, "--nodes"),
+            (|machine| machine.backends = crate::Backends::default().wrap_store(|store| store), "own store"),
+            (|machine| machine.control_plane.advertise_address = Some([127, 0, 0, 1].into()), "an address"),
+        ];
+        for (change, why) in obstacles {
+            assert!(answer(change).await.unwrap_err().to_string().contains(why), "{why}");
         }
     }
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{CertificateKey, Membership, promotion};
-use crate::Flags;
+use crate::MachineConfig;
 
 /// Below `pki`. With these each machine signs its own certificates.
 const FILES: [&str; 7] =
@@ -67,9 +67,9 @@ impl SharedKeys {
         bootstrap_client: &Client,
         key: &CertificateKey,
         node: &str,
-        flags: &Flags,
+        machine: &MachineConfig,
     ) -> Result<(Self, Membership), Failure> {
-        promotion::check(flags)?;
+        promotion::check(machine)?;
         let secret =
             objects::namespaced::<Secret>(bootstrap_client, "kube-system").get_opt(Self::SECRET).await?;
         let secret = secret.ok_or_else(|| format!("the cluster has not published its keys: {ADVICE}"))?;
@@ -77,7 +77,7 @@ impl SharedKeys {
         let opened = opened
             .ok_or_else(|| format!("--certificate-key does not decrypt the cluster's keys: {ADVICE}"))?;
         let (keys, sponsor): (Self, Membership) = serde_json::from_slice(&opened)?;
-        Ok((keys, sponsor.next(node, flags.node_ip())))
+        Ok((keys, sponsor.next(node, machine.node_ip())))
     }
 
     pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {

@@ -6,17 +6,18 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_node::network::firewall::{Finding, Firewall};
 
-use crate::{Flags, Parts, Runtime};
+use crate::{MachineConfig, Runtime};
+use kube_cluster_compose::Supervisor;
 
 const PERIOD: Duration = Duration::from_secs(3);
 
 /// The firewall, as far as it is about the interfaces of pods.
-pub(crate) fn of(flags: &Flags) -> Firewall {
-    let is_built_in = flags.has_built_in_network() || flags.runtime() == Runtime::Fake;
+pub(crate) fn of(machine: &MachineConfig) -> Firewall {
+    let is_built_in = machine.has_built_in_network() || machine.runtime() == Runtime::Fake;
     // The usual CNI plugins name them so.
     let firewall = if is_built_in { built_in() } else { Firewall::new("veth") };
-    let firewall = firewall.with_pod_cidrs(flags.cluster_cidrs());
-    if flags.has_ipv6() { firewall.with_ipv6() } else { firewall }
+    let firewall = firewall.with_pod_cidrs(machine.cluster_cidrs());
+    if machine.has_ipv6() { firewall.with_ipv6() } else { firewall }
 }
 
 /// The firewall, for the only interfaces that get rules.
@@ -24,8 +25,8 @@ pub(super) fn built_in() -> Firewall {
     Firewall::new("kube")
 }
 
-pub(super) async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progress) {
-    let (firewall, is_ours) = (of(flags), flags.manages_firewall());
+pub(super) async fn start(machine: &MachineConfig, supervisor: &Supervisor, progress: &mut Progress) {
+    let (firewall, is_ours) = (of(machine), machine.manages_firewall());
     let findings = match is_ours {
         true => firewall.open().await,
         false => async { built_in().cleanup().await.and(firewall.inspect().await) }.await,
@@ -42,8 +43,8 @@ pub(super) async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progr
         }
     }
     if is_ours {
-        let shutdown = parts.shutdown.clone();
-        parts.spawn("firewall", async move {
+        let shutdown = supervisor.shutdown();
+        supervisor.spawn("firewall", async move {
             shutdown.run_until_cancelled(keep_open(firewall, findings)).await;
             Ok::<_, Failure>(())
         });

@@ -12,57 +12,62 @@ use kube_cluster_programs::{host, systemd};
 use kube_node::Agent;
 use kube_node::adapter::logind::Logind;
 
-use super::{Flags, Parts, Runtime, disabled, doctor, pod_network};
+use crate::{MachineConfig, Runtime, disabled, doctor, pod_network};
+use kube_cluster_compose::Supervisor;
 
 pub(super) use address::{moved, spared};
 pub(super) use firewall::of as firewall;
 
 /// Whether pods really run here.
-pub(super) fn runs_pods(flags: &Flags) -> bool {
-    host::is_root() && flags.runtime() != Runtime::Fake
+pub(super) fn runs_pods(machine: &MachineConfig) -> bool {
+    host::is_root() && machine.runtime() != Runtime::Fake
 }
 
 /// Settles the node's address for this process, and makes the machine fit for pods from now on.
-pub(super) async fn start(flags: &Flags, parts: &mut Parts, progress: &mut Progress) -> Result<(), Failure> {
-    address::start(flags, parts, progress)?;
+pub(super) async fn start(
+    machine: &MachineConfig,
+    supervisor: &Supervisor,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    address::start(machine, supervisor, progress)?;
     if host::is_root() {
-        disabled::from_host(flags).await?;
+        disabled::from_host(machine).await?;
     }
-    if runs_pods(flags) {
-        pod_network::settle(flags, progress).await?;
-        firewall::start(flags, parts, progress).await;
-        paths::mount(flags, progress);
-        doctor::disk_pressure(flags).into_iter().for_each(|warning| progress.say(&format!("  {warning}")));
+    if runs_pods(machine) {
+        pod_network::settle(machine, progress).await?;
+        firewall::start(machine, supervisor, progress).await;
+        paths::mount(machine, progress);
+        doctor::disk_pressure(machine).into_iter().for_each(|warning| progress.say(&format!("  {warning}")));
     }
     Ok(())
 }
 
 /// What the kubelet of this machine's node is told beside its name and address.
-pub(super) fn configure(config: &mut kube_node::Config, flags: &Flags) -> Result<(), Failure> {
-    if runs_pods(flags) {
+pub(super) fn configure(config: &mut kube_node::Config, machine: &MachineConfig) -> Result<(), Failure> {
+    if runs_pods(machine) {
         config.system_log_dir = Some("/var/log".into());
         paths::configure(config);
     }
-    flags.kubelet.apply_with(&flags.options.kubelet()?.document()?, config)?;
-    flags.options.mark(config);
-    config.node_ips = flags.node_ips();
-    (config.kubelet_port, config.webhook_auth) = (flags.kubelet_port, true);
+    machine.cluster.apply_to_kubelet(&machine.roles.kubelet()?.document()?, config)?;
+    machine.roles.mark(config);
+    config.node_ips = machine.node_ips();
+    (config.kubelet_port, config.webhook_auth) = (machine.kubelet_port(), true);
     Ok(())
 }
 
 /// Has the machine wait for the kubelet's pods when it shuts down.
-pub(super) fn with_graceful_shutdown(agent: Agent, flags: &Flags) -> Agent {
-    match runs_pods(flags) && systemd::is_running() {
+pub(super) fn with_graceful_shutdown(agent: Agent, machine: &MachineConfig) -> Agent {
+    match runs_pods(machine) && systemd::is_running() {
         true => agent.with_shutdown_source(Arc::new(Logind::default())),
         false => agent,
     }
 }
 
 /// Takes back all that was changed here.
-pub(super) async fn clean(flags: &Flags) -> Result<(), Failure> {
+pub(super) async fn clean(machine: &MachineConfig) -> Result<(), Failure> {
     kube_node::network::host::Fallbacks::default().apply()?;
-    paths::unmount(flags)?;
+    paths::unmount(machine)?;
     Logind::default().remove_settings()?;
     firewall::built_in().cleanup().await?;
-    pod_network::clean(flags).await
+    pod_network::clean(machine).await
 }

@@ -11,7 +11,7 @@ use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 use rustix::mount::UnmountFlags;
 
-use crate::Flags;
+use crate::MachineConfig;
 
 const POD_LOGS: &str = "/var/log/pods";
 const CONTAINER_LOGS: &str = "/var/log/containers";
@@ -19,12 +19,12 @@ const CONTAINER_LOGS: &str = "/var/log/containers";
 const MOUNTS: [(&str, &str, u32); 2] = [("kubelet", "/var/lib/kubelet", 0o700), ("logs", POD_LOGS, 0o750)];
 
 /// Mounts them for the cluster of the default data folder. What another kubelet has stays its own.
-pub(super) fn mount(flags: &Flags, progress: &Progress) {
-    if flags.data_dir != host::default_data_dir() {
+pub(super) fn mount(machine: &MachineConfig, progress: &Progress) {
+    if machine.data_dir != host::default_data_dir() {
         return;
     }
     for (name, target, mode) in MOUNTS {
-        let source = flags.data_dir.join(name);
+        let source = machine.data_dir.join(name);
         if let Err(error) = bind(&source, Path::new(target), mode) {
             progress.say(&format!(
                 "  {target} is left alone ({error}): DaemonSets have to mount {}",
@@ -54,8 +54,8 @@ pub(super) fn configure(config: &mut kube_node::Config) {
     }
 }
 
-pub(super) fn unmount(flags: &Flags) -> Result<(), Failure> {
-    if is_same(&flags.data_dir.join("logs"), Path::new(POD_LOGS)) {
+pub(super) fn unmount(machine: &MachineConfig) -> Result<(), Failure> {
+    if is_same(&machine.data_dir.join("logs"), Path::new(POD_LOGS)) {
         let links = fs::read_dir(CONTAINER_LOGS).into_iter().flatten().flatten().map(|entry| entry.path());
         links
             .filter(|link| link.read_link().is_ok_and(|log| log.starts_with(POD_LOGS)))
@@ -65,8 +65,8 @@ pub(super) fn unmount(flags: &Flags) -> Result<(), Failure> {
     for (name, target, _) in MOUNTS {
         let is_mount = fs::symlink_metadata(target).is_ok_and(|target| target.is_dir());
         if is_mount
-            && flags.data_dir.join(name) != Path::new(target)
-            && is_same(&flags.data_dir.join(name), Path::new(target))
+            && machine.data_dir.join(name) != Path::new(target)
+            && is_same(&machine.data_dir.join(name), Path::new(target))
         {
             rustix::mount::unmount(target, UnmountFlags::DETACH)
                 .map_err(|error| format!("unmount {target}: {error}"))?;

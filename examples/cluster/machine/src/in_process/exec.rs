@@ -12,8 +12,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 
-use super::super::Flags;
 use super::store;
+use crate::MachineConfig;
 
 /// What is asked of a role's program, since it runs already.
 const QUESTIONS: [&str; 3] = ["-h", "--help", "--version"];
@@ -21,8 +21,8 @@ const QUESTIONS: [&str; 3] = ["-h", "--help", "--version"];
 const BUFFER: usize = 16 << 10;
 
 /// What commands find in their environment: where the store answers, and with which certificates.
-pub(super) fn environment(flags: &Flags) -> Vec<(String, String)> {
-    let pki = flags.data_dir.join("pki");
+pub(super) fn environment(machine: &MachineConfig) -> Vec<(String, String)> {
+    let pki = machine.data_dir.join("pki");
     let file = |name: &str| etcd_member::pki_dir(&pki).join(name).display().to_string();
     [
         ("ETCDCTL_ENDPOINTS", store::URL.to_owned()),

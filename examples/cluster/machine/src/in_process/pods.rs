@@ -4,16 +4,16 @@ use k8s_openapi::api::core::v1::Pod;
 use kube_cluster_compose::Failure;
 use serde_json::json;
 
-use super::super::{Flags, Store};
 use super::images::NAME;
+use crate::MachineConfig;
 
 /// The roles, by their names in `kube-system`.
 pub(super) const ROLES: [&str; 4] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd"];
 
 /// The pods of the roles that work in a process which was started by `command` at the time `since`. With another one, they are others.
-pub(super) fn pods(flags: &Flags, command: &[String], since: &str) -> Result<Vec<Pod>, Failure> {
+pub(super) fn pods(machine: &MachineConfig, command: &[String], since: &str) -> Result<Vec<Pod>, Failure> {
     // An etcd elsewhere is not this process.
-    let here = |name: &&str| *name != "etcd" || !matches!(flags.store, Store::Etcd(_));
+    let here = |name: &&str| *name != "etcd" || !machine.has_external_store();
     let pod = |name| {
         let labels = json!({"component": name, "tier": "control-plane"});
         let annotations = json!({"cluster.local/process-started": since});
@@ -29,19 +29,19 @@ pub(super) fn pods(flags: &Flags, command: &[String], since: &str) -> Result<Vec
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
 
     #[test]
     fn what_works_elsewhere_is_not_shown() {
-        let names = |line: &str| -> Vec<_> {
-            let flags = Flags::parse_from(line.split(' '));
-            let pods = pods(&flags, &["cluster".to_owned()], "now").expect("pods");
+        let names = |store: &str| -> Vec<_> {
+            let machine =
+                MachineConfig::example(|machine| machine.control_plane.store = store.parse().unwrap());
+            let pods = pods(&machine, &["cluster".to_owned()], "now").expect("pods");
             pods.into_iter().filter_map(|pod| pod.metadata.name).collect()
         };
-        assert_eq!(names("cluster"), ROLES);
-        assert_eq!(names("cluster --store memory"), ROLES);
-        assert_eq!(names("cluster --store etcd=http://127.0.0.1:2379"), ROLES[..3]);
+        assert_eq!(names("embedded"), ROLES);
+        assert_eq!(names("memory"), ROLES);
+        assert_eq!(names("etcd=http://127.0.0.1:2379"), ROLES[..3]);
     }
 }

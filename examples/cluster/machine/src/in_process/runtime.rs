@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::stream::BoxStream;
 use jiff::Timestamp;
+use kube_cluster_compose::wrap::RuntimeWrapper;
 use kube_cluster_programs::role_logs;
 use kube_node::seam::{
-    ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStats, ContainerStatus,
-    ContainerUser, DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageService, Isolation,
-    NodeStats, Resources, Runtime, RuntimeEvent, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId,
-    SandboxState, SandboxStatus,
+    ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStatus, ContainerUser,
+    DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageService, Resources, Runtime,
+    SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus,
 };
 use kube_node::{Error, Result};
 use parking_lot::Mutex;
@@ -62,9 +61,9 @@ fn keeps<T>() -> Result<T> {
 }
 
 #[async_trait]
-impl Runtime for InProcessRuntime {
-    async fn info(&self) -> Result<RuntimeInfo> {
-        self.inner.info().await
+impl RuntimeWrapper for InProcessRuntime {
+    fn inner(&self) -> &dyn Runtime {
+        &*self.inner
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
@@ -210,49 +209,12 @@ impl Runtime for InProcessRuntime {
         if self.role(id).is_some() { None } else { self.inner.probe(id, probe).await }
     }
 
-    async fn logs(&self, id: &ContainerId) -> Result<Vec<String>> {
-        self.inner.logs(id).await
-    }
-
-    fn events(&self) -> BoxStream<'static, RuntimeEvent> {
-        self.inner.events()
-    }
-
-    /// Nobody can say which role has used what of the process.
-    async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        self.inner.stats(filter).await
-    }
-
-    async fn cpu_and_memory(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        self.inner.cpu_and_memory(filter).await
-    }
-
     async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
         if self.role(id).is_some() { Ok(None) } else { self.inner.writable_layer(id).await }
     }
 
-    async fn node_stats(&self) -> Result<Option<NodeStats>> {
-        self.inner.node_stats().await
-    }
-
     fn images(&self) -> Arc<dyn ImageService> {
         Arc::new(Images(self.inner.images()))
-    }
-
-    async fn handlers(&self) -> Result<Vec<String>> {
-        self.inner.handlers().await
-    }
-
-    async fn isolation(&self, handler: &str) -> Result<Isolation> {
-        self.inner.isolation(handler).await
-    }
-
-    fn knows_cdi(&self) -> bool {
-        self.inner.knows_cdi()
-    }
-
-    async fn set_pod_cidrs(&self, cidrs: &[ipnet::IpNet]) -> Result<()> {
-        self.inner.set_pod_cidrs(cidrs).await
     }
 }
 
@@ -275,7 +237,8 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let began = Timestamp::from_second(7).expect("a time");
         let inner = Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
-        let hosting = InProcessRuntime::new(inner.clone(), began, Vec::new());
+        let hosting =
+            kube_cluster_compose::wrap::Wrapped(InProcessRuntime::new(inner.clone(), began, Vec::new()));
         let mut ids = Vec::new();
         for source in ["process", "file"] {
             let sandbox_config = config(source, folder.path());

@@ -10,19 +10,19 @@ use k8s_openapi::api::core::v1::Node;
 use kube::client::Body;
 use kube::{Client, Config};
 use kube_cluster_compose::{Failure, objects};
-use kube_cluster_programs::{client, host, json_file, kubeconfig, node_identity, reach};
+use kube_cluster_programs::{client, json_file, kubeconfig, node_identity, reach};
 use kube_node::identity::{BootstrapToken, ClientIdentity, ClusterInfo, DiscoveryError, IdentityConfig};
 use serde_json::{Value, json};
 
+use super::JoinRequest;
 use super::failover::Servers;
 use super::joined::Joined;
-use super::settings::Settings;
-use crate::command::JoinFlags;
-use crate::ranges;
+use crate::settings::PublishedSettings;
+use crate::{MachineConfig, ranges};
 
 /// How to get what is typed here.
 const ADVICE: &str =
-    "run `cluster token create --print-join-command` on the first machine to get the command";
+    "run `cluster token create --print-join-command` on a control plane node to get the command";
 const FIREWALL: &str = "Is the cluster running there, and is its port open in the firewall?";
 const INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 /// Whoever answers may be anybody.
@@ -30,15 +30,16 @@ const MAX_INFO_BYTES: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Finds out which cluster this is, and what a node of it has to know.
-pub(super) async fn discover(flags: &JoinFlags) -> Result<Joined, Failure> {
-    let (Some(address), Some(token), Some(hash)) = (&flags.address, &flags.token, &flags.ca_hash) else {
-        let dir = flags.data_dir.display();
+pub(super) async fn discover(machine: &MachineConfig, request: &JoinRequest) -> Result<Joined, Failure> {
+    let (Some(address), Some(token), Some(hash)) = (&request.address, &request.token, &request.ca_hash)
+    else {
+        let dir = machine.data_dir.display();
         return Err(format!(
             "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
         )
         .into());
     };
-    let name = flags.node_name.clone().unwrap_or_else(host::host_name);
+    let name = machine.node_name();
     check_name(&name)?;
     let server = url(address)?;
     // Who it is is not known yet: nothing is sent but the question, and the answer is not believed.
@@ -47,23 +48,28 @@ pub(super) async fn discover(flags: &JoinFlags) -> Result<Joined, Failure> {
     let published = ask(&server, anybody).await?;
     let info = ClusterInfo::verified(&published, token, hash).map_err(|why| distrust(&server, &why))?;
     let bootstrap_client = bootstrap_client(&info.server, &info.ca_pem, token).await?;
-    let settings = Settings::fetch(&bootstrap_client).await.map_err(|error| told(&info.server, error))?;
+    let settings =
+        PublishedSettings::fetch(&bootstrap_client).await.map_err(|error| told(&info.server, error))?;
     refuse_taken(&bootstrap_client, &name, &info.server).await?;
-    let joined = Joined::new(info, name, settings, flags);
-    let own = joined.flags(&flags.data_dir)?;
+    let joined = Joined::new(info, settings, machine);
+    let own = joined.apply(machine.clone());
     let server =
         joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
     ranges::refuse_overlap(ranges::of(&own), &ranges::networks(&own)?, server.map(|server| server.ip()))?;
     ranges::refuse_second_overlap(&own)?;
     // What an attempt has left that did not come to its end, maybe with another cluster.
-    json_file::remove(&config(&joined, &flags.data_dir).dir)?;
+    json_file::remove(&config(&joined, &machine.data_dir).dir)?;
     Ok(joined)
 }
 
 /// The same node again, where its cluster is now: an address that is typed may be newer than what is known.
-pub(super) async fn again(joined: Joined, flags: &JoinFlags) -> Result<Joined, Failure> {
-    let mut joined = joined.again(flags)?;
-    let typed = flags.address.as_deref().map(url).transpose()?;
+pub(super) async fn again(
+    joined: Joined,
+    machine: &MachineConfig,
+    request: &JoinRequest,
+) -> Result<Joined, Failure> {
+    let mut joined = joined.again(machine, request.ca_hash)?;
+    let typed = request.address.as_deref().map(url).transpose()?;
     let Some(typed) = typed.filter(|typed| *typed != joined.server) else { return Ok(joined) };
     match known(&typed, &joined.ca).await {
         Ok(info) => joined.server = info.server,
@@ -80,23 +86,24 @@ async fn known(server: &str, ca: &str) -> Result<ClusterInfo, Failure> {
 }
 
 /// What the cluster says of itself today, or has said before if it does not answer.
-pub(super) async fn settings(joined: &Joined, node: &Client) -> Settings {
-    let said = tokio::time::timeout(TIMEOUT, Settings::fetch(node)).await;
+pub(super) async fn settings(joined: &Joined, node: &Client) -> PublishedSettings {
+    let said = tokio::time::timeout(TIMEOUT, PublishedSettings::fetch(node)).await;
     said.ok().and_then(Result::ok).unwrap_or_else(|| joined.settings.clone())
 }
 
 /// The node's certificate: the one that it has, or one for its token.
 pub(super) async fn identity(
     joined: &Joined,
-    flags: &JoinFlags,
+    machine: &MachineConfig,
+    request: &JoinRequest,
     servers: &Servers,
 ) -> Result<ClientIdentity, Failure> {
-    let (config, own) = (config(joined, &flags.data_dir), flags.data_dir.join("kubelet.kubeconfig"));
+    let (config, own) = (config(joined, &machine.data_dir), machine.data_dir.join("kubelet.kubeconfig"));
     let file = config.client_file();
     let user = json!({"client-certificate": file, "client-key": file});
     let kubeconfig = serde_json::to_string_pretty(&Joined::kubeconfig((&joined.server, &joined.ca), &user)?)?;
     kubeconfig::replace(&own, &kubeconfig).map_err(|error| format!("{}: {error}", own.display()))?;
-    let bootstrap = match &flags.token {
+    let bootstrap = match &request.token {
         Some(token) => Some(bootstrap(&joined.server, &joined.ca, token)?),
         None => None,
     };
@@ -115,7 +122,7 @@ pub(super) async fn identity(
 /// Whose certificates are where.
 pub(super) fn config(joined: &Joined, dir: &Path) -> IdentityConfig {
     let mut config = IdentityConfig::new(&joined.node_name, dir.join("kubelet/pki"));
-    config.ips = joined.flags(dir).map(|flags| flags.node_ips()).unwrap_or_default();
+    config.ips = joined.apply(MachineConfig::new(dir)).node_ips();
     config.seed = joined.node_name.bytes().fold(0, |seed, byte| seed * 31 % (1 << 40) + u64::from(byte));
     config
 }

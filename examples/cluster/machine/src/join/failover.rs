@@ -34,7 +34,7 @@ const EPOCH_CHECK: Duration = Duration::from_secs(60);
 
 /// The API servers of a cluster, of which one is in use.
 #[derive(Clone)]
-pub(super) struct Servers {
+pub(crate) struct Servers {
     /// Of the server that was joined.
     first: Arc<Config>,
     /// With what ends the requests to it.
@@ -58,7 +58,7 @@ struct Probe {
 
 impl Servers {
     /// Uses `first` until a [look](Self::look) finds it unready.
-    pub(super) fn new(first: Config, ca_pem: &str, epoch: Option<Epoch>) -> Self {
+    pub(crate) fn new(first: Config, ca_pem: &str, epoch: Option<Epoch>) -> Self {
         Self {
             used: Arc::new(Mutex::new((first.cluster_url.clone(), CancellationToken::new()))),
             first: Arc::new(first),
@@ -70,12 +70,12 @@ impl Servers {
         }
     }
 
-    pub(super) fn epoch(&self) -> Option<Epoch> {
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
         *self.epoch.lock()
     }
 
     /// A client with these credentials. What is under way when its server is left ends, and is not sent again.
-    pub(super) fn client(&self, config: Config) -> Client {
+    pub(crate) fn client(&self, config: Config) -> Client {
         let (servers, mut made) = (self.clone(), None::<((Uri, Option<Epoch>), Client)>);
         let send = move |request: Request<Body>| {
             let (url, left) = servers.used.lock().clone();
@@ -94,7 +94,7 @@ impl Servers {
     }
 
     /// Leaves the server in use if it is not ready and another one is, and reconnects to one that is back.
-    pub(super) async fn look(&self, others: &[String]) {
+    pub(crate) async fn look(&self, others: &[String]) {
         let used = self.used.lock().0.clone();
         let mut others: Vec<Uri> = others.iter().filter_map(|url| url.parse().ok()).collect();
         others.push(self.first.cluster_url.clone());

@@ -1,11 +1,9 @@
 //! What a machine that has joined knows of its cluster and of itself, kept in its data folder.
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use clap::Parser;
 use kube::config::Kubeconfig;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::{client, json_file};
@@ -14,148 +12,105 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::failover::Servers;
-use super::settings::Settings;
-use crate::command::JoinFlags;
 use crate::fence::Epoch;
-use crate::{Flags, RoleOptions, Runtime};
+use crate::settings::PublishedSettings;
+use crate::{ControlPlaneConfig, MachineConfig, NodeConfig, RoleConfig};
 
-const FILE: &str = "joined.json";
+pub(super) const FILE: &str = "joined.json";
 
 /// A node's place in a cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Joined {
+pub(crate) struct Joined {
     /// The API server, as `https://HOST:PORT`.
-    pub(super) server: String,
+    pub(crate) server: String,
     /// The API servers that the cluster has had since, the latest first.
     #[serde(default)]
-    pub(super) others: Vec<String>,
+    pub(crate) others: Vec<String>,
     /// The latest recovery that this node has seen; it uses no API server from before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) recovery: Option<Epoch>,
+    pub(crate) recovery: Option<Epoch>,
     /// Its CA, PEM.
-    pub(super) ca: String,
-    pub(super) node_name: String,
-    /// None for the address that packets to the outside carry, which may be another one tomorrow.
-    node_ip: Option<IpAddr>,
-    second_node_ip: Option<IpAddr>,
-    #[serde(default)]
-    network: kube_cluster_programs::node_role::CniFlags,
-    kubelet_port: u16,
-    runtime: Option<String>,
-    cgroup_driver: Option<String>,
-    #[serde(default)]
-    images: kube_cluster_programs::node_role::ImageFlags,
-    #[serde(default)]
-    no_firewall_rules: bool,
-    #[serde(default)]
-    options: RoleOptions,
-    pub(super) settings: Settings,
+    pub(crate) ca: String,
+    pub(crate) node_name: String,
+    #[serde(flatten)]
+    node: NodeConfig,
+    #[serde(default, rename = "options")]
+    roles: RoleConfig,
+    pub(crate) settings: PublishedSettings,
 }
 
 impl Joined {
-    pub(super) fn new(info: ClusterInfo, node_name: String, settings: Settings, flags: &JoinFlags) -> Self {
-        let joined = Self {
-            server: info.server,
-            others: Vec::new(),
-            recovery: None,
-            ca: info.ca_pem,
-            node_name,
-            node_ip: None,
-            second_node_ip: None,
-            network: Default::default(),
-            kubelet_port: 10250,
-            runtime: None,
-            cgroup_driver: None,
-            images: Default::default(),
-            no_firewall_rules: false,
-            options: RoleOptions::default(),
-            settings,
-        };
-        joined.with(flags)
+    pub(crate) fn new(info: ClusterInfo, settings: PublishedSettings, machine: &MachineConfig) -> Self {
+        let (server, ca, node_name) = (info.server, info.ca_pem, machine.node_name());
+        let (node, roles) = (NodeConfig::default(), RoleConfig::default());
+        Self { server, others: Vec::new(), recovery: None, ca, node_name, node, roles, settings }
+            .with(machine)
     }
 
-    /// What the flags say counts from now on.
-    fn with(self, flags: &JoinFlags) -> Self {
+    /// Remembers what `machine` sets.
+    fn with(self, machine: &MachineConfig) -> Self {
         Self {
-            node_ip: flags.node_ip.or(self.node_ip),
-            second_node_ip: flags.node_ip.map_or(self.second_node_ip, |_| flags.second_family.node_ip),
-            network: flags.network.or(self.network),
-            kubelet_port: flags.kubelet_port.unwrap_or(self.kubelet_port),
-            runtime: flags.runtime.as_ref().map(Runtime::to_string).or(self.runtime),
-            cgroup_driver: flags.cgroup_driver.map(|driver| driver.to_string()).or(self.cgroup_driver),
-            images: flags.images.or(self.images),
-            no_firewall_rules: flags.no_firewall_rules.unwrap_or(self.no_firewall_rules),
-            options: flags.options.or(self.options),
+            node: NodeConfig { name: None, ..machine.node.or(self.node) },
+            roles: machine.roles.or(self.roles),
             ..self
         }
     }
 
-    /// The same node again, unless the flags are about another one.
-    pub(super) fn again(self, flags: &JoinFlags) -> Result<Self, Failure> {
+    /// The same node again, unless `machine` or `ca_hash` is about another one.
+    pub(crate) fn again(self, machine: &MachineConfig, ca_hash: Option<KeyHash>) -> Result<Self, Failure> {
         let hash = KeyHash::of_certificate(&self.ca)?;
-        let is_other = flags.ca_hash.is_some_and(|other| other != hash)
-            || flags.node_name.as_ref().is_some_and(|other| *other != self.node_name);
-        if is_other {
-            let (dir, name, server) = (flags.data_dir.display(), &self.node_name, &self.server);
+        if ca_hash.is_some_and(|other| other != hash)
+            || machine.node.name.as_ref().is_some_and(|other| *other != self.node_name)
+        {
+            let (dir, name, server) = (machine.data_dir.display(), &self.node_name, &self.server);
             return Err(
                 format!("{dir} belongs to the node {name} of {server}: `cluster leave` ends that").into()
             );
         }
-        Ok(self.with(flags))
+        Ok(self.with(machine))
     }
 
-    pub(super) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
+    pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
         json_file::read(&dir.join(FILE))
     }
 
-    pub(super) fn write(&self, dir: &Path) -> Result<(), Failure> {
+    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
         json_file::write(&dir.join(FILE), self)
     }
 
-    pub(super) fn forget(dir: &Path) -> Result<(), Failure> {
+    pub(crate) fn forget(dir: &Path) -> Result<(), Failure> {
         json_file::remove(&dir.join(FILE))
     }
 
     /// The way to whichever API server answers.
-    pub(super) async fn servers(&self) -> Result<Servers, Failure> {
+    pub(crate) async fn servers(&self) -> Result<Servers, Failure> {
         let config = client::config(Self::kubeconfig((&self.server, &self.ca), &json!({}))?).await?;
         let servers = Servers::new(config, &self.ca, self.recovery);
         servers.look(&self.others).await;
         Ok(servers)
     }
 
-    /// The first machine's flags, as far as they are about a node.
-    pub(super) fn flags(&self, dir: &Path) -> Result<Flags, Failure> {
-        let mut flags = Flags::try_parse_from(["cluster"])?;
-        flags.data_dir = dir.to_owned();
-        (flags.node_ip, flags.second_family.node_ip) = (self.node_ip, self.second_node_ip);
-        flags.network = self.network.clone();
-        flags.kubelet_port = self.kubelet_port;
-        flags.images = self.images.clone();
-        flags.runtime = self.runtime.as_deref().map(str::parse).transpose()?;
-        if let Some(driver) = &self.cgroup_driver {
-            flags.cgroup_driver = driver.parse()?;
+    /// The machine with what it has remembered, and what the cluster has told it.
+    pub(crate) fn apply(&self, machine: MachineConfig) -> MachineConfig {
+        let MachineConfig { data_dir, explicit, maintenance, backends, statement, .. } = machine;
+        MachineConfig {
+            data_dir,
+            node: NodeConfig { name: Some(self.node_name.clone()), ..self.node.clone() },
+            control_plane: ControlPlaneConfig::default(),
+            roles: self.roles.clone(),
+            ranges: self.settings.ranges(),
+            cluster: self.settings.settings(),
+            explicit,
+            maintenance,
+            backends,
+            statement,
+            inherited: Some(self.settings.clone()),
         }
-        flags.no_firewall_rules = self.no_firewall_rules;
-        let settings = &self.settings;
-        (flags.options, flags.features) = (self.options.clone(), settings.features.clone());
-        if let Some(ports) = settings.ingress_ports {
-            [flags.ingress_http_port, flags.ingress_https_port] = ports;
-        }
-        flags.kubelet.inherited.clone_from(&settings.kubelet);
-        (flags.cluster_cidr, flags.service_cidr) = (settings.cluster_cidr, settings.service_cidr);
-        (flags.second_family.cluster_cidr, flags.second_family.service_cidr) =
-            (settings.second_cluster_cidr, settings.second_service_cidr);
-        if let Some(mode) = &settings.pod_network {
-            flags.pod_network = mode.parse()?;
-        }
-        flags.load_balancer_cidr = settings.load_balancer_cidr.unwrap_or(settings.service_cidr);
-        Ok(flags)
     }
 
     /// A kubeconfig of the cluster for somebody with these credentials.
-    pub(super) fn kubeconfig(info: (&str, &str), user: &Value) -> Result<Kubeconfig, Failure> {
+    pub(crate) fn kubeconfig(info: (&str, &str), user: &Value) -> Result<Kubeconfig, Failure> {
         let (server, ca) = info;
         let ca = STANDARD.encode(ca);
         let cluster = json!({"server": server, "certificate-authority-data": ca});
@@ -169,31 +124,45 @@ impl Joined {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Part, Runtime};
+
+    const SNAPSHOT: &str = include_str!("../../snapshots/joined.json");
 
     #[test]
-    fn what_was_typed_once_counts_until_it_is_typed_again() {
-        let typed = |flags: JoinFlags| JoinFlags { data_dir: "/data".into(), ..flags };
-        let first = typed(JoinFlags {
-            runtime: Some(Runtime::Cri("/run/c.sock".into())),
-            kubelet_port: Some(10350),
-            ..JoinFlags::default()
-        });
-        let pki = tempfile::tempdir().unwrap();
-        let pki = kube_api::pki::Pki::open(pki.path(), jiff::Timestamp::now()).unwrap();
-        let info = ClusterInfo::new("https://192.0.2.1:6443", pki.ca_pem());
-        let joined = Joined::new(info, "two".into(), Settings::example(), &first);
+    fn saved_settings_match_their_snapshot() {
+        let joined: Joined = serde_json::from_str(SNAPSHOT).unwrap();
+        assert_eq!(json!(joined), SNAPSHOT.parse::<Value>().unwrap());
+        let machine = joined.apply(MachineConfig::new("/data"));
+        assert_eq!(
+            (machine.node_name().as_str(), machine.runtime(), machine.kubelet_port()),
+            ("two", Runtime::Fake, 10251)
+        );
+        assert_eq!(
+            (&machine.cluster.disable[..], machine.cluster.pod_network.to_string()),
+            (&[Part::Dns][..], "vxlan".into())
+        );
+        let again =
+            Joined::new(ClusterInfo::new(&joined.server, &joined.ca), joined.settings.clone(), &machine);
+        assert_eq!(Joined { others: joined.others.clone(), ..again }, joined);
+        assert_eq!(
+            PublishedSettings::new(&machine, machine.cluster.clone(), Default::default()),
+            joined.settings
+        );
+    }
+
+    #[test]
+    fn setting_is_remembered_until_it_is_set_again() {
         let dir = tempfile::tempdir().unwrap();
-        joined.write(dir.path()).unwrap();
-        let known = Joined::read(dir.path()).unwrap().expect("it was written");
-        assert_eq!(known, joined);
-        let again = known.clone().again(&typed(JoinFlags::default())).unwrap();
-        assert_eq!(again, joined);
-        let changed = JoinFlags { kubelet_port: Some(10250), ..JoinFlags::default() };
-        let flags = again.again(&typed(changed)).unwrap().flags(Path::new("/data")).unwrap();
-        assert_eq!((flags.runtime(), flags.kubelet_port), (Runtime::Cri("/run/c.sock".into()), 10250));
-        assert_eq!(flags.pod_network.to_string(), "vxlan", "as on the first machine");
-        let other = JoinFlags { node_name: Some("three".into()), ..JoinFlags::default() };
-        let error = known.again(&typed(other)).unwrap_err().to_string();
+        let pki = kube_api::pki::Pki::open(dir.path(), jiff::Timestamp::now()).unwrap();
+        let joined = Joined { ca: pki.ca_pem().into(), ..serde_json::from_str(SNAPSHOT).unwrap() };
+        let again =
+            |change: fn(&mut MachineConfig)| joined.clone().again(&MachineConfig::example(change), None);
+        assert_eq!(again(|_| {}).unwrap(), joined);
+        let machine = again(|machine| machine.node.kubelet_port = Some(10250))
+            .unwrap()
+            .apply(MachineConfig::new("/data"));
+        assert_eq!((machine.runtime(), machine.kubelet_port()), (Runtime::Fake, 10250));
+        let error = again(|machine| machine.node.name = Some("three".into())).unwrap_err().to_string();
         assert!(error.contains("/data belongs to the node two of https://192.0.2.1:6443"), "{error}");
     }
 }

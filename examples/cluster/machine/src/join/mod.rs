@@ -1,174 +1,133 @@
-//! Further machines: what a cluster tells them, how they become its nodes, and how they leave.
+//! Further machines: how they become nodes of a cluster, and start again as such.
 //!
-//! The objects have the names that kubeadm gives them, so that a stock kubelet finds the same. The joined machine runs what the first one does for
-//! itself as a node, each part under the node's own name.
+//! The objects have the names that kubeadm gives them, so that a stock kubelet finds the same.
 
 mod ca_rotation;
 mod discover;
-mod drain;
-mod failover;
+mod enroll;
+pub(crate) mod failover;
+mod former;
 mod joined;
-mod leave;
-mod leave_control_plane;
-mod node;
-mod publish;
-mod settings;
-mod token;
+mod rbac;
+mod worker;
 
+use std::ffi::OsString;
 use std::path::Path;
 
-use kube_cluster_compose::Failure;
+use kube_cluster_compose::{Failure, Supervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
+use kube_node::identity::{BootstrapToken, KeyHash};
 use tokio_util::sync::CancellationToken;
 
-use super::command::JoinFlags;
-use super::ha::{Membership, SharedKeys};
-use super::lifecycle::start_again;
-use super::{
-    Flags, Parts, beside_control_plane, control_plane, encryption, fence, ha, host_setup, lifecycle, pki,
-    static_pods,
-};
-use joined::Joined;
+use crate::ha::{self, CertificateKey, Membership};
+use crate::lifecycle::{self, Restart, Running};
+use crate::maintenance::state::State;
+use crate::{MachineConfig, encryption, maintenance, pki, start};
 
-pub(super) use ca_rotation::trust_changed;
-pub(super) use leave::leave;
-pub(super) use publish::{APPROVER, announce, publish};
-pub(super) use settings::published_ranges;
-pub(super) use token::TokenCommand;
+pub(crate) use ca_rotation::trust_changed;
+pub(crate) use former::{FORMER_JOIN_FILE, keep_settings, with_former_settings};
+pub(crate) use joined::Joined;
+pub(crate) use rbac::{APPROVER, BOOTSTRAPPERS, allow_joining, announce};
 
-/// Makes this machine a node, and runs that node until `shutdown`.
-pub(super) async fn run(flags: JoinFlags, shutdown: CancellationToken) -> Result<(), Failure> {
-    let dir = flags.data_dir.clone();
-    if dir.join("pki/ca.key").exists() && Joined::read(&dir)?.is_none() {
-        return Err(format!(
-            "{} belongs to this machine's own cluster: set --data-dir to another directory",
-            dir.display()
-        )
-        .into());
-    }
-    let _ours = StateDir::open(&dir)?;
-    let start = async |parts: &mut Parts, progress: &mut Progress| start(&flags, parts, progress).await;
-    let stop_message =
-        "stopping; containers keep running, and `cluster join` with the same --data-dir adopts them";
-    lifecycle::live(shutdown, start, |_| stop_message.to_owned()).await
+/// The cluster to join. A machine that has joined needs none of it again.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct JoinRequest {
+    /// The API server, as `HOST[:PORT]`.
+    pub address: Option<String>,
+    /// The bootstrap token.
+    pub token: Option<BootstrapToken>,
+    /// The hash of the cluster's CA.
+    pub ca_hash: Option<KeyHash>,
+    /// The key that decrypts the cluster's keys. With it the machine becomes a control plane node.
+    pub certificate_key: Option<CertificateKey>,
+    /// For a process whose arguments show the token to every user of the host: once it has joined, it starts again with these.
+    pub restart_arguments: Option<Vec<OsString>>,
 }
 
-async fn start(flags: &JoinFlags, parts: &mut Parts, progress: &mut Progress) -> Result<Flags, Failure> {
-    let joined = match Joined::read(&flags.data_dir)? {
-        Some(joined) => discover::again(joined, flags).await?,
-        None => discover::discover(flags).await?,
-    };
-    match flags.control_plane || Membership::read(&flags.data_dir)?.is_some() {
-        true => with_control_plane(&joined, flags, parts, progress).await?,
-        false => as_node(joined.clone(), flags, parts, progress).await?,
-    }
-    progress.say(&format!(
-        "\n  This machine is the node {} of {}.\n\n  Ctrl-C stops the kubelet; containers keep running, and `cluster join` adopts them. `cluster leave` removes the node.",
-        joined.node_name, joined.server,
-    ));
-    joined.flags(&flags.data_dir)
-}
-
-async fn as_node(
-    mut joined: Joined,
-    flags: &JoinFlags,
-    parts: &mut Parts,
-    progress: &mut Progress,
+/// Makes this machine a node of a cluster, or resumes as that, and runs until `shutdown`. Containers outlive that.
+///
+/// The machine remembers its [`node`](MachineConfig::node), [`roles`](MachineConfig::roles) and
+/// [`maintenance`](MachineConfig::maintenance) settings. Only a control plane node may change [cluster-wide](MachineConfig::cluster) ones.
+///
+/// # Errors
+/// If the cluster can't be reached or verified, a component does not start, or one fails later.
+pub async fn join(
+    mut machine: MachineConfig,
+    request: JoinRequest,
+    shutdown: CancellationToken,
 ) -> Result<(), Failure> {
-    flags.options.check_worker()?;
-    let (dir, servers) = (&flags.data_dir, joined.servers().await?);
-    let identity = discover::identity(&joined, flags, &servers).await?;
-    joined.settings = discover::settings(&joined, &identity.client()).await;
-    joined.recovery = servers.epoch();
-    joined.write(dir)?;
-    forget_token(flags);
-    host_setup::start(&joined.flags(dir)?, parts, progress).await?;
-    progress.ready("cluster", &joined.server);
-    progress.ready("identity", &format!("system:node:{}", joined.node_name));
-    let following = node::follow_servers(joined.clone(), dir.clone(), servers, identity.client());
-    let shutdown = parts.shutdown.clone();
-    parts.spawn("API servers", async move {
-        shutdown.run_until_cancelled(following).await;
-        Ok::<_, Failure>(())
-    });
-    node::start(&joined, dir, identity, parts, progress).await
-}
-
-/// With the cluster's keys the machine signs its own certificates, and starts as the first one does.
-async fn with_control_plane(
-    joined: &Joined,
-    flags: &JoinFlags,
-    parts: &mut Parts,
-    progress: &mut Progress,
-) -> Result<(), Failure> {
-    let (dir, own) = (&flags.data_dir, joined.flags(&flags.data_dir)?);
-    if let (None, Some(token), Some(key)) = (Membership::read(dir)?, &flags.token, &flags.certificate_key) {
-        let bootstrap_client = discover::bootstrap_client(&joined.server, &joined.ca, token).await?;
-        let (keys, membership) =
-            SharedKeys::download(&bootstrap_client, key, &joined.node_name, &own).await?;
-        let sponsor = membership.server(membership.sponsor.unwrap_or(membership.address));
-        let epochs = fence::fetch_epochs(sponsor.trim_start_matches("https://"), &joined.ca).await;
-        let epochs = epochs.map_err(|error| format!("the API server at {sponsor}: {error}"))?;
-        // Keys alone would look like a cluster of its own, and a seat without keys would make new ones.
-        joined.write(dir)?;
-        keys.write(dir)?;
-        fence::add_epochs(dir, epochs)?;
-        membership.write(dir)?;
-    }
-    let own = ha::with_membership(own)?;
-    joined.write(dir)?;
-    forget_token(flags);
-    super::maintenance::prepare(&own).await?;
-    host_setup::start(&own, parts, progress).await?;
-    if Membership::read(dir)?.is_some_and(|membership| !membership.votes) {
-        encryption::fetch(&own, &pki::admin_of(&own, &joined.server).await?).await?;
-    }
-    control_plane::prepare(&own, parts).await?;
-    let control_plane = static_pods::start(&own, parts, progress).await?;
-    refresh_settings(joined, dir, &control_plane.admin()).await?;
-    beside_control_plane(&own, &control_plane, parts, progress).await?;
-    progress.say(&format!("\n  export KUBECONFIG={}", own.kubeconfig().display()));
-    Ok(())
-}
-
-/// A machine of the control plane can ask for the cluster's settings only when it runs. If they have changed, it starts again with them.
-async fn refresh_settings(joined: &Joined, dir: &Path, admin: &kube::Client) -> Result<(), Failure> {
-    let mut now = joined.clone();
-    now.settings = discover::settings(joined, admin).await;
-    if now != *joined {
-        now.write(dir)?;
-        if is_typed() {
-            let error = start_again(std::env::args_os().skip(1));
-            tracing::warn!(%error, "failed to restart: the cluster's new settings apply from the next start");
+    let dir = machine.data_dir.clone();
+    State::read(&dir)?;
+    machine.validate()?;
+    if dir.join("pki/ca.key").exists() && !has_joined(&dir) {
+        if former::was_restored(&dir) {
+            return start::run(machine, shutdown).await;
         }
+        return Err(format!("{} belongs to this machine's own cluster: start `cluster` without `join`, or set --data-dir to another directory", dir.display()).into());
     }
-    Ok(())
+    let _lock = StateDir::open(&dir)?;
+    machine.maintenance = machine.maintenance.or_stored(&dir)?;
+    machine.maintenance.store(&dir)?;
+    lifecycle::run(shutdown, async |supervisor, progress| {
+        start(machine, &request, supervisor, progress).await
+    })
+    .await
 }
 
-/// Whether this process is `cluster join`, and not a program that calls it.
-fn is_typed() -> bool {
-    std::env::args_os().nth(1).is_some_and(|first| first == "join")
+/// Whether the machine with this data directory has joined a cluster, and so is started by [`join`].
+pub fn has_joined(data_dir: &Path) -> bool {
+    data_dir.join(joined::FILE).exists()
 }
 
-/// Everybody on the machine, and pods that see its processes, can read what this one was started with, and a token may be good for longer than it
-/// takes to join: the same process goes on without it, from what is written down.
-fn forget_token(flags: &JoinFlags) {
-    // It may come from the configuration file.
-    if !is_typed() || !std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--token")) {
-        return;
+async fn start(
+    stated: MachineConfig,
+    request: &JoinRequest,
+    supervisor: &Supervisor,
+    progress: &mut Progress,
+) -> Result<Running, Failure> {
+    let joined = enroll::enroll(&stated, request).await?;
+    let (name, server) = (joined.node_name.clone(), joined.server.clone());
+    let (machine, assembly) = match Membership::read(&stated.data_dir)? {
+        Some(membership) => {
+            joined.write(&stated.data_dir)?;
+            request.hide_token()?;
+            let mut machine = control_plane_config(stated, &joined)?;
+            maintenance::prepare(&machine).await?;
+            if !membership.votes {
+                encryption::fetch(&machine, &pki::admin_of(&machine, &joined.server).await?).await?;
+            }
+            let control_plane = start::start_control_plane(&mut machine, None, supervisor, progress).await?;
+            progress.say(&format!("\n  export KUBECONFIG={}", machine.kubeconfig().display()));
+            (machine, control_plane.assembly)
+        }
+        None => worker::start(stated, joined, request, supervisor, progress).await?,
+    };
+    progress.say(&format!(
+        "\n  This machine is the node {name} of {server}.\n\n  Ctrl-C stops the kubelet; containers keep running, and `cluster join` adopts them. `cluster leave` removes the node."
+    ));
+    let stop_message =
+        "stopping; containers keep running, and `cluster join` with the same --data-dir adopts them"
+            .to_owned();
+    Ok(Running { machine, assembly, stop_message })
+}
+
+/// The cluster-wide settings stay as stated, until the start merges them.
+fn control_plane_config(stated: MachineConfig, joined: &Joined) -> Result<MachineConfig, Failure> {
+    let cluster = stated.cluster.clone();
+    ha::with_membership(MachineConfig { cluster, ..joined.apply(stated) })
+}
+
+impl JoinRequest {
+    /// Called once the machine can start without the token, which may be valid for longer than it takes to join.
+    fn hide_token(&self) -> Result<(), Failure> {
+        self.restart_arguments.clone().map_or(Ok(()), |arguments| Err(Restart::with_arguments(arguments)))
     }
-    let error = start_again(["join".into(), "--data-dir".into(), flags.data_dir.clone().into()]);
-    tracing::warn!(%error, "failed to remove the bootstrap token from the process arguments");
-}
-
-/// The flags of the node in this folder, if it has joined a cluster.
-pub(super) fn flags_of(dir: &Path) -> Result<Option<Flags>, Failure> {
-    Joined::read(dir)?.map(|joined| joined.flags(dir)).transpose()
 }
 
 /// Keeps a machine that has joined a cluster from starting one of its own in the same folder.
-pub(super) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
+pub(crate) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
     match Joined::read(dir)? {
         None => Ok(()),
         Some(joined) => Err(format!(

@@ -8,14 +8,13 @@ use jiff::Timestamp;
 use kube_cluster_backup::{Backup, Name, Reason};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::state_dir::make_private;
-use kube_cluster_programs::{host, json_file, reach};
+use kube_cluster_programs::{json_file, reach};
 use tempfile::NamedTempFile;
 use tokio::time::sleep;
 
 use super::report::Report;
-use super::{MaintenanceFlags, store};
-use crate::ha::Membership;
-use crate::{Flags, addons};
+use super::store;
+use crate::{MachineConfig, MaintenanceConfig, addons, node_name};
 
 pub(crate) use super::s3::{download, list as list_remote, upload};
 
@@ -27,13 +26,14 @@ const PARTIAL: &str = ".partial-";
 /// Backs up into `file`, or into the backup directory, where it then deletes what has expired.
 pub(crate) async fn take(
     dir: &Path,
-    flags: &MaintenanceFlags,
+    config: &MaintenanceConfig,
     reason: Reason,
     file: Option<PathBuf>,
 ) -> Result<(Name, PathBuf), Failure> {
-    let (folder, mut backup) = (flags.backup_dir(dir), Backup::new(dir, node(dir)?, Timestamp::now()));
-    backup.recipients.clone_from(&flags.target.backup_recipient);
-    backup.addons = flags.addons_dir.as_deref().and_then(addons::for_backup);
+    let (folder, mut backup) =
+        (config.backup_dir(dir), Backup::new(dir, node_name::stored(dir)?, Timestamp::now()));
+    backup.recipients.clone_from(&config.target.backup_recipient);
+    backup.addons = config.addons_dir.as_deref().and_then(addons::for_backup);
     [folder.as_path()].into_iter().chain(file.as_deref().and_then(Path::parent)).for_each(remove_abandoned);
     // Not in the backup directory, which may be meant for encrypted files only.
     let snapshot = temporary(dir)?;
@@ -45,7 +45,7 @@ pub(crate) async fn take(
     let file = file.unwrap_or_else(|| folder.join(name.to_string()));
     let file =
         tokio::task::spawn_blocking(move || backup.write(snapshot.path(), &file).map(|_| file)).await??;
-    for expired in flags.schedule().expired(&Name::in_folder(&folder), &name) {
+    for expired in config.schedule().expired(&Name::in_folder(&folder), &name) {
         json_file::remove(&folder.join(expired.to_string()))?;
     }
     Ok((name, file))
@@ -56,10 +56,6 @@ pub(crate) fn temporary(dir: &Path) -> Result<NamedTempFile, Failure> {
     remove_abandoned(dir);
     let file = tempfile::Builder::new().prefix(PARTIAL).tempfile_in(dir);
     Ok(file.map_err(|error| format!("{}: {error}", dir.display()))?)
-}
-
-fn node(dir: &Path) -> Result<String, Failure> {
-    Ok(Membership::read(dir)?.map_or_else(host::host_name, |membership| membership.node))
 }
 
 /// What a killed process has left.
@@ -79,11 +75,11 @@ fn remove_abandoned(folder: &Path) {
     }
 }
 
-pub(super) async fn scheduled(flags: &Flags, report: &Report) -> Infallible {
-    let (look, mut unsent) = (flags.maintenance.schedule().interval.unsigned_abs(), None);
+pub(super) async fn scheduled(machine: &MachineConfig, report: &Report) -> Infallible {
+    let (look, mut unsent) = (machine.maintenance.schedule().interval.unsigned_abs(), None);
     loop {
         sleep(if look.is_zero() { POLL_INTERVAL } else { look.min(POLL_INTERVAL) }).await;
-        if let Err(error) = take_if_due(flags, &mut unsent).await {
+        if let Err(error) = take_if_due(machine, &mut unsent).await {
             report
                 .warn("BackupFailed", &format!("scheduled backup failed: {}", reach::explained(&*error)))
                 .await;
@@ -92,13 +88,17 @@ pub(super) async fn scheduled(flags: &Flags, report: &Report) -> Infallible {
 }
 
 /// `unsent` is the newest backup for as long as the bucket lacks it.
-async fn take_if_due(flags: &Flags, unsent: &mut Option<(Name, PathBuf)>) -> Result<(), Failure> {
-    let (dir, flags) = (&flags.data_dir, &flags.maintenance);
-    if flags.schedule().is_due(&Name::in_folder(&flags.backup_dir(dir)), &node(dir)?, Timestamp::now()) {
-        *unsent = Some(take(dir, flags, Reason::Scheduled, None).await?);
+async fn take_if_due(machine: &MachineConfig, unsent: &mut Option<(Name, PathBuf)>) -> Result<(), Failure> {
+    let (dir, config) = (&machine.data_dir, &machine.maintenance);
+    if config.schedule().is_due(
+        &Name::in_folder(&config.backup_dir(dir)),
+        &node_name::stored(dir)?,
+        Timestamp::now(),
+    ) {
+        *unsent = Some(take(dir, config, Reason::Scheduled, None).await?);
     }
     if let Some((name, file)) = unsent {
-        upload(flags, name, file).await?;
+        upload(config, name, file).await?;
         tracing::info!(file = %file.display(), "took a scheduled backup");
     }
     *unsent = None;

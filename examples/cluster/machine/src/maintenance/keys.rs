@@ -13,12 +13,11 @@ use kube::Client;
 use kube::api::{Patch, PatchParams};
 use kube_api::pki::RotationStep;
 use kube_cluster_compose::{Failure, objects};
-use kube_cluster_programs::host;
 use kube_node::identity::KeyHash;
 use ring::digest::{SHA256, digest as hash};
 use serde_json::json;
 
-use crate::{Flags, pki};
+use crate::{MachineConfig, pki};
 
 /// In `kube-system`, with the key `ca.crt`.
 pub(crate) const CONFIG_MAP: &str = "cluster-ca";
@@ -87,17 +86,17 @@ impl Trusted {
 }
 
 /// Publishes the keys that this machine of the control plane has started with.
-pub(super) async fn publish(flags: &Flags) -> Infallible {
-    while let Err(error) = write(flags).await {
+pub(super) async fn publish(machine: &MachineConfig) -> Infallible {
+    while let Err(error) = write(machine).await {
         tracing::debug!(%error, "failed to publish the trusted CAs, retrying");
         tokio::time::sleep(super::POLL_INTERVAL).await;
     }
     std::future::pending().await
 }
 
-async fn write(flags: &Flags) -> Result<(), Failure> {
-    let (trusted, pki) = (Trusted::in_folder(&flags.data_dir)?, pki::open(flags)?);
-    let admin = pki::admin_of(flags, &flags.kubeconfigs_server()).await?;
+async fn write(machine: &MachineConfig) -> Result<(), Failure> {
+    let (trusted, pki) = (Trusted::in_folder(&machine.data_dir)?, pki::open(machine)?);
+    let admin = pki::admin_of(machine, &machine.kubeconfigs_server()).await?;
     let (metadata, rbac) = (json!({"name": CONFIG_MAP}), "rbac.authorization.k8s.io");
     let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]});
     let binding = json!({"metadata": metadata, "roleRef": {"apiGroup": rbac, "kind": "Role", "name": CONFIG_MAP},
@@ -112,7 +111,7 @@ async fn write(flags: &Flags) -> Result<(), Failure> {
     ] {
         objects::put(&api, object).await?;
     }
-    trusted.annotate(&admin, &host::host_name()).await
+    trusted.annotate(&admin, &machine.node_name()).await
 }
 
 #[cfg(test)]

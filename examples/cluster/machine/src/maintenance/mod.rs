@@ -1,12 +1,11 @@
 //! What keeps a cluster for years: the checks and the backup before a start, and then scheduled backups and certificate renewal.
 
 pub(super) mod backups;
-mod flags;
 pub(super) mod keys;
 pub(super) mod quota;
 mod renewal;
 mod report;
-mod s3;
+pub(crate) mod s3;
 pub(super) mod state;
 pub(super) mod store;
 
@@ -20,22 +19,19 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::etcd_member::Removed;
 use kube_cluster_programs::progress::Progress;
 
-use super::{Flags, Store, ha, join};
+use crate::{MachineConfig, join};
 use report::Report;
 use state::State;
-
-pub(super) use flags::BackupTarget;
-pub use flags::MaintenanceFlags;
 
 /// Between two looks at the files and the clock.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Before a machine of the control plane starts: refuses data that is lost, newer or of a removed member, and backs it up if another
 /// program ran it last.
-pub(super) async fn prepare(flags: &Flags) -> Result<(), Failure> {
-    let (dir, on_disk) = (&flags.data_dir, matches!(flags.store, Store::Embedded | Store::RocksDb));
+pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
+    let (dir, on_disk) = (&machine.data_dir, machine.has_store_on_disk());
     let (mut state, program) = (State::read(dir)?, state::program());
-    super::store::check(flags)?;
+    super::store::check(machine)?;
     if let Err(error) = Restore::remove_abandoned(dir) {
         tracing::warn!(%error, "failed to remove the files of a killed restore");
     }
@@ -44,8 +40,8 @@ pub(super) async fn prepare(flags: &Flags) -> Result<(), Failure> {
         refuse_removed(dir)?;
     }
     let has_data = on_disk && store::exists(dir) && dir.join("pki").exists();
-    if has_data && state.program != program && flags.maintenance.schedule().retention > 0 {
-        let taken = backups::take(dir, &flags.maintenance, Reason::Upgrade, None).await;
+    if has_data && state.program != program && machine.maintenance.schedule().retention > 0 {
+        let taken = backups::take(dir, &machine.maintenance, Reason::Upgrade, None).await;
         let advice = "--backup-retention 0 starts without one";
         let (_, file) =
             taken.map_err(|error| format!("the backup before an upgrade failed ({advice}): {error}"))?;
@@ -57,26 +53,25 @@ pub(super) async fn prepare(flags: &Flags) -> Result<(), Failure> {
     }
     state.had_external_store = state.has_external_objects();
     (state.program, state.keys, state.is_ready) = (program, keys::digest(dir), false);
-    state.server = flags.kubeconfigs_server();
-    state.external_store = matches!(flags.store, Store::Etcd(_));
-    flags.maintenance.store(dir)?;
+    state.server = machine.kubeconfigs_server();
+    state.external_store = machine.has_external_store();
+    machine.maintenance.store(dir)?;
     state.write(dir)
 }
 
 /// Maintains a machine that has started, until its process has to start again; why it has to.
-pub(super) async fn run(flags: &Flags) -> Result<String, Failure> {
-    let (dir, maintenance) = (&flags.data_dir, MaintenanceFlags::stored(&flags.data_dir)?);
-    let flags = &Flags { maintenance, ..ha::with_membership(flags.clone())? };
-    let (mut state, report) = (State::read(dir)?, Report::new(flags));
+pub(super) async fn run(machine: &MachineConfig) -> Result<String, Failure> {
+    let dir = &machine.data_dir;
+    let (mut state, report) = (State::read(dir)?, Report::new(machine));
     state.keys = state.keys.or_else(|| keys::digest(dir));
-    let on_disk = state.keys.is_some() && matches!(flags.store, Store::Embedded | Store::RocksDb);
+    let on_disk = state.keys.is_some() && machine.has_store_on_disk();
     (state.is_ready, state.has_store) = (true, state.has_store || on_disk);
     state.write(dir)?;
     tokio::select! {
-        reason = renewal::run(flags, state.keys.as_deref(), &report) => Ok(reason),
+        reason = renewal::run(machine, state.keys.as_deref(), &report) => Ok(reason),
         reason = join::trust_changed(dir), if state.keys.is_none() => Ok(reason),
-        never = keys::publish(flags), if state.keys.is_some() => match never {},
-        never = backups::scheduled(flags, &report), if on_disk => match never {},
+        never = keys::publish(machine), if state.keys.is_some() => match never {},
+        never = backups::scheduled(machine, &report), if on_disk => match never {},
         never = report.serve() => match never {},
         removed = removed(dir), if on_disk => Err(removed),
     }

@@ -30,7 +30,7 @@ const MIN_BYTES: u64 = 4 << 20;
 const PERIOD: Duration = Duration::from_secs(2);
 
 /// Parses `--store-quota`.
-pub(crate) fn parse(text: &str) -> Result<u64, &'static str> {
+pub fn parse(text: &str) -> Result<u64, &'static str> {
     let bytes =
         text.parse::<kube_api::quantity::Quantity>().ok().and_then(|size| u64::try_from(size.value()).ok());
     bytes.filter(|bytes| *bytes >= MIN_BYTES).ok_or("expected a size of at least 4Mi, such as 512Mi or 16Gi")

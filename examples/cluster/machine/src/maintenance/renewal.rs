@@ -13,20 +13,20 @@ use kube_cluster_programs::reach;
 
 use super::report::Report;
 use super::{POLL_INTERVAL, keys};
-use crate::{Flags, Store, fence, pki, static_pods};
+use crate::{MachineConfig, Store, fence, pki, static_pods};
 
 /// Runs until the keys are others than those `loaded`; then, why the process has to start again.
-pub(super) async fn run(flags: &Flags, loaded: Option<&str>, report: &Report) -> String {
-    let (dir, mut seen) = (&flags.data_dir, None);
+pub(super) async fn run(machine: &MachineConfig, loaded: Option<&str>, report: &Report) -> String {
+    let (dir, mut seen) = (&machine.data_dir, None);
     loop {
         let now = Some(look(dir));
         if std::mem::replace(&mut seen, now.clone()) != now {
             let has_changed =
                 keys::digest(dir).is_some_and(|keys| loaded.is_some_and(|loaded| loaded != keys));
-            if has_changed && flags.store != Store::Memory {
+            if has_changed && machine.control_plane.store != Store::Memory {
                 return "a CA or a service account key has changed".to_owned();
             }
-            pass(flags, loaded.is_some(), report).await;
+            pass(machine, loaded.is_some(), report).await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -39,15 +39,15 @@ fn look(dir: &Path) -> (i64, Vec<Option<SystemTime>>) {
     (Timestamp::now().as_second() / 3600, files.map(|file| file.metadata().ok()?.modified().ok()).collect())
 }
 
-async fn pass(flags: &Flags, has_ca: bool, report: &Report) {
-    let own = flags.clone();
+async fn pass(machine: &MachineConfig, has_ca: bool, report: &Report) {
+    let own = machine.clone();
     let renewed = tokio::task::spawn_blocking(move || if has_ca { renew(&own) } else { Ok(()) }).await;
     if let Err(error) = renewed.unwrap_or_else(|panic| Err(panic.into())) {
         let message = format!("certificate renewal failed: {}", reach::explained(&*error));
         report.warn("CertificateRenewalFailed", &message).await;
     }
-    let latest = fence::read_epochs(&flags.data_dir).unwrap_or_default().pop();
-    if let Some(epoch) = latest.filter(|_| fence::epoch_in_certificate(&flags.data_dir) < latest) {
+    let latest = fence::read_epochs(&machine.data_dir).unwrap_or_default().pop();
+    if let Some(epoch) = latest.filter(|_| fence::epoch_in_certificate(&machine.data_dir) < latest) {
         let message = format!(
             "pki/apiserver.crt lacks the name {}, which workers may require since the last recovery or restore",
             epoch.server_name()
@@ -55,15 +55,15 @@ async fn pass(flags: &Flags, has_ca: bool, report: &Report) {
         report.warn("CertificateNameMissing", &message).await;
     }
     for warning in
-        CertificateFile::all(&flags.data_dir).iter().filter_map(|file| file.warning(Timestamp::now()))
+        CertificateFile::all(&machine.data_dir).iter().filter_map(|file| file.warning(Timestamp::now()))
     {
         report.warn("CertificateExpirationWarning", &warning).await;
     }
 }
 
-fn renew(flags: &Flags) -> Result<(), Failure> {
-    let renewed = certificates::renew(&flags.data_dir, Timestamp::now());
-    pki::renew_kubeconfigs(flags)?;
-    static_pods::refresh(flags)?;
+fn renew(machine: &MachineConfig) -> Result<(), Failure> {
+    let renewed = certificates::renew(&machine.data_dir, Timestamp::now());
+    pki::renew_kubeconfigs(machine)?;
+    static_pods::refresh(machine)?;
     Ok(renewed?)
 }

@@ -10,7 +10,6 @@ use kube_cluster_backup::Name;
 use kube_cluster_compose::certificates::CertificateFile;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::health::{Endpoint, Health};
-use kube_cluster_programs::host;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -19,16 +18,16 @@ use prometheus_client::registry::Registry;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Flags, pki};
+use crate::{MachineConfig, pki};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug)]
-pub(super) struct Report(Arc<Flags>);
+pub(super) struct Report(Arc<MachineConfig>);
 
 impl Report {
-    pub(super) fn new(flags: &Flags) -> Self {
-        Self(Arc::new(flags.clone()))
+    pub(super) fn new(machine: &MachineConfig) -> Self {
+        Self(Arc::new(machine.clone()))
     }
 
     /// Logs a warning, and on a control plane node records it as an Event of the Node.
@@ -43,7 +42,7 @@ impl Report {
 
     async fn record(&self, reason: &str, message: &str) -> Result<bool, Failure> {
         let admin = pki::admin_of(&self.0, &self.0.kubeconfigs_server()).await?;
-        let (node, now) = (host::host_name(), Timestamp::now().strftime("%FT%TZ").to_string());
+        let (node, now) = (self.0.node_name(), Timestamp::now().strftime("%FT%TZ").to_string());
         let event = json!({"metadata": {"generateName": format!("{node}.")}, "type": "Warning", "reason": reason,
             "message": message, "involvedObject": {"kind": "Node", "name": node, "uid": node}, "count": 1,
             "source": {"component": "cluster", "host": node}, "firstTimestamp": now, "lastTimestamp": now});

@@ -7,7 +7,8 @@ pub(crate) use present::{check, download, list, upload};
 
 const MISSING: &str = "built without S3: add --features s3 to cargo's command line";
 
-pub(super) fn url(text: &str) -> Result<String, &'static str> {
+/// Refuses any bucket URL in a build without S3.
+pub fn url(text: &str) -> Result<String, &'static str> {
     if cfg!(feature = "s3") { Ok(text.to_owned()) } else { Err(MISSING) }
 }
 
@@ -15,13 +16,13 @@ pub(super) fn url(text: &str) -> Result<String, &'static str> {
 mod present {
     use std::path::Path;
 
-    use super::super::MaintenanceFlags;
+    use crate::MaintenanceConfig;
     use kube_cluster_backup::{Bucket, Name};
     use kube_cluster_compose::Failure;
     use kube_cluster_programs::reach;
 
-    fn bucket(flags: &MaintenanceFlags) -> Result<Option<Bucket>, Failure> {
-        let Some(url) = &flags.target.backup_s3_url else { return Ok(None) };
+    fn bucket(config: &MaintenanceConfig) -> Result<Option<Bucket>, Failure> {
+        let Some(url) = &config.target.backup_s3_url else { return Ok(None) };
         let variable = |name| {
             std::env::var(name).map_err(|_| format!("--backup-s3-url needs {name} in the environment"))
         };
@@ -32,34 +33,42 @@ mod present {
         );
         Ok(Some(Bucket::new(
             url,
-            flags.target.backup_s3_region.as_deref().unwrap_or("us-east-1"),
+            config.target.backup_s3_region.as_deref().unwrap_or("us-east-1"),
             keys,
             reach::client,
         )?))
     }
 
     /// Refuses at the start what would fail only with the first backup. Sends nothing.
-    pub(crate) fn check(flags: &MaintenanceFlags) -> Result<(), Failure> {
-        bucket(flags).map(drop)
+    pub(crate) fn check(config: &MaintenanceConfig) -> Result<(), Failure> {
+        bucket(config).map(drop)
     }
 
     /// Uploads a backup and deletes what has expired; whether there is a bucket.
-    pub(crate) async fn upload(flags: &MaintenanceFlags, name: &Name, file: &Path) -> Result<bool, Failure> {
-        let Some(bucket) = bucket(flags)? else { return Ok(false) };
+    pub(crate) async fn upload(
+        config: &MaintenanceConfig,
+        name: &Name,
+        file: &Path,
+    ) -> Result<bool, Failure> {
+        let Some(bucket) = bucket(config)? else { return Ok(false) };
         bucket.put(name, file).await?;
-        for expired in flags.schedule().expired(&bucket.list().await?, name) {
+        for expired in config.schedule().expired(&bucket.list().await?, name) {
             bucket.delete(&expired).await?;
         }
         Ok(true)
     }
 
-    pub(crate) async fn list(flags: &MaintenanceFlags) -> Result<Vec<Name>, Failure> {
-        let Some(bucket) = bucket(flags)? else { return Ok(Vec::new()) };
+    pub(crate) async fn list(config: &MaintenanceConfig) -> Result<Vec<Name>, Failure> {
+        let Some(bucket) = bucket(config)? else { return Ok(Vec::new()) };
         Ok(bucket.list().await?)
     }
 
-    pub(crate) async fn download(flags: &MaintenanceFlags, name: &Name, file: &Path) -> Result<(), Failure> {
-        Ok(bucket(flags)?.ok_or("a backup in S3 needs --backup-s3-url")?.get(name, file).await?)
+    pub(crate) async fn download(
+        config: &MaintenanceConfig,
+        name: &Name,
+        file: &Path,
+    ) -> Result<(), Failure> {
+        Ok(bucket(config)?.ok_or("a backup in S3 needs --backup-s3-url")?.get(name, file).await?)
     }
 }
 
@@ -67,24 +76,24 @@ mod present {
 mod absent {
     use std::path::Path;
 
-    use super::super::MaintenanceFlags;
+    use crate::MaintenanceConfig;
     use kube_cluster_backup::Name;
     use kube_cluster_compose::Failure;
 
     /// A build with the feature may have stored a URL.
-    pub(crate) fn check(flags: &MaintenanceFlags) -> Result<(), Failure> {
-        flags.target.backup_s3_url.as_ref().map_or(Ok(()), |_| Err(super::MISSING.into()))
+    pub(crate) fn check(config: &MaintenanceConfig) -> Result<(), Failure> {
+        config.target.backup_s3_url.as_ref().map_or(Ok(()), |_| Err(super::MISSING.into()))
     }
 
-    pub(crate) async fn upload(flags: &MaintenanceFlags, _: &Name, _: &Path) -> Result<bool, Failure> {
-        check(flags).map(|()| false)
+    pub(crate) async fn upload(config: &MaintenanceConfig, _: &Name, _: &Path) -> Result<bool, Failure> {
+        check(config).map(|()| false)
     }
 
-    pub(crate) async fn list(flags: &MaintenanceFlags) -> Result<Vec<Name>, Failure> {
-        check(flags).map(|()| Vec::new())
+    pub(crate) async fn list(config: &MaintenanceConfig) -> Result<Vec<Name>, Failure> {
+        check(config).map(|()| Vec::new())
     }
 
-    pub(crate) async fn download(_: &MaintenanceFlags, _: &Name, _: &Path) -> Result<(), Failure> {
+    pub(crate) async fn download(_: &MaintenanceConfig, _: &Name, _: &Path) -> Result<(), Failure> {
         Err(super::MISSING.into())
     }
 }

@@ -75,7 +75,7 @@ impl State {
         // An empty or stale store would have the kubelet stop every pod.
         if self.has_external_objects() {
             return Err(format!(
-                "this cluster's objects are in an external etcd: give --store etcd=URL again, or delete {} to go on without them",
+                "this cluster's objects are in an external etcd or another program's store: give --store etcd=URL again, or delete {} to go on without them",
                 dir.join(FILE).display()
             )
             .into());

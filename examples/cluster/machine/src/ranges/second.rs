@@ -4,19 +4,19 @@ use ipnet::IpNet;
 use kube_node::network::host::HostNetwork;
 
 use super::choice::{KINDS, overlap};
-use crate::Flags;
+use crate::MachineConfig;
 
 /// For Services and pods.
 pub(super) type Second = [Option<IpNet>; 2];
 
-pub(super) fn of(flags: &Flags) -> Second {
-    [flags.second_family.service_cidr, flags.second_family.cluster_cidr]
+pub(super) fn of(machine: &MachineConfig) -> Second {
+    [machine.ranges.second_services, machine.ranges.second_pods]
 }
 
 /// Refuses a new cluster whose pods and Services differ in their IP families.
-pub(super) fn check_families(flags: &Flags) -> Result<(), String> {
+pub(super) fn check_families(machine: &MachineConfig) -> Result<(), String> {
     let families = |ranges: Vec<IpNet>| Vec::from_iter(ranges.iter().map(|range| range.addr().is_ipv4()));
-    match families(flags.cluster_cidrs()) == families(flags.service_cidrs()) {
+    match families(machine.cluster_cidrs()) == families(machine.service_cidrs()) {
         true => Ok(()),
         false => Err("--cluster-cidr and --service-cidr differ in their IP families: give both the same ones, in the same order".into()),
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::{host, json_file};
+use kube_cluster_programs::json_file;
 use kube_store::Store;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::second;
 use super::second::Second;
 use crate::maintenance::store::peek;
-use crate::{Flags, join};
+use crate::{MachineConfig, settings};
 
 pub(super) const FILE: &str = "ranges.json";
 
@@ -32,10 +32,10 @@ fn is_single_stack(second: &Second) -> bool {
     *second == [None; 2]
 }
 
-impl From<&Flags> for Record {
-    fn from(flags: &Flags) -> Self {
-        let [services, pods, load_balancers] = super::of(flags);
-        Self { services, pods, load_balancers, second_family: second::of(flags) }
+impl From<&MachineConfig> for Record {
+    fn from(machine: &MachineConfig) -> Self {
+        let [services, pods, load_balancers] = super::of(machine);
+        Self { services, pods, load_balancers, second_family: second::of(machine) }
     }
 }
 
@@ -50,7 +50,11 @@ pub(super) struct Stored {
 
 impl Stored {
     /// `None` for a cluster that has never run.
-    pub(super) async fn read(dir: &Path, store: Option<&dyn Store>) -> Result<Option<Self>, Failure> {
+    pub(super) async fn read(
+        machine: &MachineConfig,
+        store: Option<&dyn Store>,
+    ) -> Result<Option<Self>, Failure> {
+        let dir = &machine.data_dir;
         let is_new = match store {
             Some(store) => kube_api::peek(store, "/registry/core/namespaces/default".into()).await?.is_none(),
             None => dir.join("store").read_dir().map_or(true, |mut entries| entries.next().is_none()),
@@ -58,7 +62,7 @@ impl Stored {
         match (Self::in_folder(dir)?, store) {
             _ if is_new => Ok(None),
             (Some(stored), _) => Ok(Some(stored)),
-            (None, Some(store)) => Self::in_store(store).await.map(Some),
+            (None, Some(store)) => Self::in_store(machine, store).await.map(Some),
             (None, None) => Ok(Some(Self::in_manifests(&dir.join("manifests")))),
         }
     }
@@ -74,12 +78,12 @@ impl Stored {
     }
 
     /// Data folders of format versions 1 and 2 have no such file. The API server cannot be asked: it needs the Service range to start.
-    async fn in_store(store: &dyn Store) -> Result<Self, Failure> {
+    async fn in_store(machine: &MachineConfig, store: &dyn Store) -> Result<Self, Failure> {
         let service = peek(store, "core/services/default/kubernetes").await?;
-        let node = peek(store, &format!("core/nodes/{}", host::host_name())).await?;
+        let node = peek(store, &format!("core/nodes/{}", machine.node_name())).await?;
         let address = |text: &Value| text.as_str()?.split('/').next()?.parse().ok();
         let (mut ranges, second) =
-            join::published_ranges(peek(store, "core/configmaps/kube-system/kubeadm-config").await?);
+            settings::published_ranges(peek(store, "core/configmaps/kube-system/kubeadm-config").await?);
         let recorded = peek(store, "networking.k8s.io/servicecidrs/kubernetes").await?;
         ranges[0] = ranges[0].or_else(|| recorded["spec"]["cidrs"][0].as_str()?.parse().ok());
         Ok(Self {

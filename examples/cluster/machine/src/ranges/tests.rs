@@ -1,10 +1,21 @@
-use clap::Parser;
 use kube_store::{MemoryStore, StoreExt};
 
 use super::*;
 
-fn flags(line: &str) -> Flags {
-    Flags::parse_from(["cluster"].into_iter().chain(line.split_whitespace()))
+/// A machine that states the ranges of `--NAME CIDR[,CIDR]`.
+fn machine(line: &str) -> MachineConfig {
+    let (mut machine, words) = (MachineConfig::new("/nonexistent"), Vec::from_iter(line.split_whitespace()));
+    for pair in words.chunks(2) {
+        let (name, ranges) = (&pair[0][2..], &mut machine.ranges);
+        let mut values = pair[1].split(',').map(|range| range.parse().unwrap());
+        match (name, (values.next().unwrap(), values.next())) {
+            ("service-cidr", both) => (ranges.services, ranges.second_services) = both,
+            ("cluster-cidr", both) => (ranges.pods, ranges.second_pods) = both,
+            (_, (range, _)) => ranges.load_balancers = range,
+        }
+        machine.explicit.insert(name.to_owned());
+    }
+    machine
 }
 
 fn lan(address: &str) -> Network {
@@ -39,7 +50,7 @@ fn a_new_cluster_keeps_out_of_the_machines_networks() {
             "--cluster-cidr 10.1.0.0/16 overlaps --service-cidr 10.0.0.0/8",
         ),
     ] {
-        let found = shown(choice::choose(typed(&flags(line)), &HostNetwork::new([network])));
+        let found = shown(choice::choose(typed(&machine(line)), &HostNetwork::new([network])));
         assert!(found.starts_with(expected), "{line}: {found}");
     }
 }
@@ -59,17 +70,17 @@ fn a_cluster_that_exists_keeps_its_ranges() {
             "--service-cidr 10.96.0.0/12: this cluster's Services have addresses of 10.43.0.0/16",
         ),
     ] {
-        let found = shown(choice::keep(typed(&flags(line)), &stored));
+        let found = shown(choice::keep(typed(&machine(line)), &stored));
         assert!(found.starts_with(expected), "{line}: {found}");
     }
 }
 
 #[tokio::test]
 async fn the_ranges_of_earlier_versions_are_found_in_the_store() {
-    let (dir, store) = (tempfile::tempdir().unwrap(), MemoryStore::new());
+    let store = MemoryStore::new();
     let kept = async |line| {
-        let stored = Stored::read(dir.path(), Some(&store)).await.unwrap();
-        stored.map(|stored| shown(choice::keep(typed(&flags(line)), &stored)))
+        let stored = Stored::read(&machine(""), Some(&store)).await.unwrap();
+        stored.map(|stored| shown(choice::keep(typed(&machine(line)), &stored)))
     };
     assert_eq!(kept("").await, None);
     store.put("/registry/core/namespaces/default", "{}").await.unwrap();
@@ -91,7 +102,7 @@ async fn the_ranges_of_earlier_versions_are_found_in_the_store() {
 
 #[test]
 fn routes_into_the_cluster_are_no_overlap() {
-    let (ranges, server) = (of(&flags("")), "192.0.2.10".parse().ok());
+    let (ranges, server) = (of(&machine("")), "192.0.2.10".parse().ok());
     let routed = HostNetwork::new([route("10.112.0.0/24")]);
     assert_eq!((refuse_overlap(ranges, &routed, server), conflicts(ranges, &routed)), (Ok(()), Vec::new()));
     let inside = HostNetwork::new([lan("10.99.0.1/24")]);
@@ -101,13 +112,13 @@ fn routes_into_the_cluster_are_no_overlap() {
 
 #[test]
 fn a_cluster_has_its_ip_families_from_the_first_start_on() {
-    let dual = flags("--cluster-cidr 10.1.0.0/16,fd00:1::/56 --service-cidr 10.2.0.0/16,fd00:2::/112");
+    let dual = machine("--cluster-cidr 10.1.0.0/16,fd00:1::/56 --service-cidr 10.2.0.0/16,fd00:2::/112");
     second::check_families(&dual).unwrap();
     for line in ["--cluster-cidr fd00:1::/56", "--service-cidr 10.2.0.0/16,fd00:2::/112"] {
-        assert!(second::check_families(&flags(line)).is_err(), "{line}");
+        assert!(second::check_families(&machine(line)).is_err(), "{line}");
     }
     let (ranges, host) = (second::of(&dual), HostNetwork::new([lan("fd00:1::7/64")]));
-    let refusal = second::refuse_overlap(ranges, dual.load_balancer_cidr, &host).unwrap_err();
+    let refusal = second::refuse_overlap(ranges, dual.ranges.load_balancers, &host).unwrap_err();
     assert!(refusal.starts_with("--cluster-cidr fd00:1::/56 overlaps this machine's address"), "{refusal}");
     assert_eq!(second::keep([None; 2], ranges), Ok(ranges));
     assert!(second::keep(ranges, [None; 2]).unwrap_err().contains("single-stack"));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
 use kube::{Client, ResourceExt};
-use kube_cluster_compose::{Failure, objects};
+use kube_cluster_compose::{Assembly, Failure, objects};
 use kube_cluster_programs::reach;
 use kube_ctrl::ControllerManager;
 use kube_ctrl_informer::leader;
@@ -15,35 +15,29 @@ use kube_node::identity::ClusterInfo;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::control_plane::{ControlPlane, is_ready_in_time, until};
+use crate::control_plane::ControlPlane;
 use crate::ha::{LABEL, Membership};
-use crate::server::Server;
-use crate::{Flags, Parts, control_plane, join, metrics};
+use crate::readiness::{is_ready_in_time, until};
+use crate::{MachineConfig, control_plane, join, metrics};
 
 const LEASE: &str = "cluster";
 const RETRY: Duration = Duration::from_secs(2);
 
 pub(super) async fn start(
-    flags: &Flags,
-    membership: Option<&Membership>,
-    control_plane: &ControlPlane,
-    parts: &mut Parts,
+    machine: &MachineConfig,
+    ControlPlane { assembly, pki }: &ControlPlane,
 ) -> Result<(), Failure> {
-    let api = control_plane.api.clone();
-    control_plane::make_classes(flags, &mut control_plane.built_in(parts)).await;
-    let volumes = control_plane::with_volumes(flags, manager(&api));
+    let (supervisor, membership) = (assembly.supervisor(), Membership::read(&machine.data_dir)?);
+    control_plane::make_classes(machine, assembly).await;
+    let volumes = control_plane::with_volumes(machine, manager(assembly));
     let ready = volumes.ready();
-    parts.spawn("volumes", volumes.run(parts.shutdown.clone()));
-    let info = ClusterInfo::new(flags.server(), control_plane.pki.ca_pem());
-    let duties = ClusterControllers { api, info, flags: flags.clone() };
-    if let Some(membership) = membership {
-        let node = membership.node.clone();
-        control_plane
-            .built_in(parts)
-            .keep("the node's control plane label", move |admin| label(admin, node.clone()))
-            .await;
+    supervisor.spawn("volumes", volumes.run(supervisor.shutdown()));
+    if let Some(node) = membership.as_ref().map(|membership| membership.node.clone()) {
+        assembly.reconcile("the node's control plane label", move |admin| label(admin, node.clone())).await;
     }
-    parts.spawn("controllers of the machine", duties.run(membership.cloned(), parts.shutdown.clone()));
+    let info = ClusterInfo::new(machine.server(), pki.ca_pem());
+    let controllers = ClusterControllers { api: assembly.clone(), info, machine: machine.clone() };
+    supervisor.spawn("controllers of the machine", controllers.run(membership, supervisor.shutdown()));
     is_ready_in_time("the volume provisioner", until(ready)).await.map(drop)
 }
 
@@ -57,17 +51,18 @@ async fn label(admin: Client, node: String) -> Result<(), Failure> {
 }
 
 /// One without any of upstream's controllers.
-fn manager(api: &Server) -> ControllerManager {
+fn manager(assembly: &Assembly) -> ControllerManager {
     let config = kube_ctrl::Config { controllers: Vec::new(), ..kube_ctrl::Config::default() };
-    ControllerManager::new(api.client("system:kube-controller-manager", &[]), config)
-        .acting_as(api.accounts())
+    let accounts = assembly.clone();
+    ControllerManager::new(assembly.component("kube-controller-manager"), config)
+        .acting_as(move |account| accounts.controller(account))
 }
 
 /// What one machine does for all.
 struct ClusterControllers {
-    api: Server,
+    api: Assembly,
     info: ClusterInfo,
-    flags: Flags,
+    machine: MachineConfig,
 }
 
 impl ClusterControllers {
@@ -98,7 +93,7 @@ impl ClusterControllers {
     async fn work(&self, until: CancellationToken) -> Result<(), Failure> {
         let admin = self.api.admin();
         let told = written(|| metrics::withdraw(&admin));
-        let controllers = control_plane::with_addresses(&self.flags, manager(&self.api));
+        let controllers = control_plane::with_addresses(&self.machine, manager(&self.api));
         Ok(tokio::join!(until.run_until_cancelled(told), controllers.run(until.clone())).1?)
     }
 }

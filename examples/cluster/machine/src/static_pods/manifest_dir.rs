@@ -11,9 +11,9 @@ use kube_cluster_programs::node_role::open_embedded;
 use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
-use super::super::Flags;
 use super::manifests::{PROGRAM, Plan, updated};
 use super::revision;
+use crate::MachineConfig;
 
 /// How long a role may take to end.
 const GRACE: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<()
             // Or a member that lost its data would found a second cluster.
             text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
         }
-        let text = crate::options::patch_manifest(text, role, &plan.options)?;
+        let text = super::manifest_patch::patch_manifest(text, role, &plan.options)?;
         if known.as_ref() != Some(&text) {
             put(folder, role, &text)?;
         }
@@ -63,8 +63,8 @@ pub(super) fn put(folder: &Path, role: &str, text: &str) -> Result<(), Failure> 
 }
 
 /// Ends those of these roles that still run as static pods of an earlier start, and puts their manifests aside. Whether there were any.
-pub(crate) async fn stop(flags: &Flags, which: &[&str]) -> Result<bool, Failure> {
-    let folder = flags.manifests();
+pub(crate) async fn stop(machine: &MachineConfig, which: &[&str]) -> Result<bool, Failure> {
+    let folder = machine.manifests();
     let mut roles = Vec::new();
     for role in which.iter().rev() {
         let path = folder.join(format!("{role}.yaml"));
@@ -76,17 +76,17 @@ pub(crate) async fn stop(flags: &Flags, which: &[&str]) -> Result<bool, Failure>
     if roles.is_empty() || !host::is_root() {
         return Ok(!roles.is_empty());
     }
-    let runtime = open_embedded(&flags.data_dir, &[flags.cluster_cidr]).await?;
+    let runtime = open_embedded(&machine.data_dir, &[machine.ranges.pods]).await?;
     for role in roles {
-        end(&runtime, role).await?;
+        end(&runtime, role, &machine.node_name()).await?;
     }
     Ok(true)
 }
 
 /// Ends the pod of this role in `kube-system`, if there is one, under whatever name the node had.
-async fn end(runtime: &EmbeddedRuntime, role: &str) -> Result<(), Failure> {
+async fn end(runtime: &EmbeddedRuntime, role: &str, node: &str) -> Result<(), Failure> {
     for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
-        let is_ours = sandbox.pod.name == format!("{role}-{}", host::host_name())
+        let is_ours = sandbox.pod.name == format!("{role}-{node}")
             || (sandbox.pod.name.starts_with(role) && sandbox.annotations.contains_key(PROGRAM));
         if sandbox.pod.namespace != "kube-system" || !is_ours {
             continue;
@@ -103,10 +103,10 @@ async fn end(runtime: &EmbeddedRuntime, role: &str) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::ROLES;
-    use super::super::manifests::tests::plan;
     use super::*;
     use crate::ha::Membership;
+    use crate::static_pods::ROLES;
+    use crate::static_pods::manifests::tests::plan;
 
     #[test]
     fn a_store_that_was_alone_gets_the_manifest_of_a_member() {

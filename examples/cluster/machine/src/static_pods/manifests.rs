@@ -32,7 +32,7 @@ pub(super) struct Plan<'a> {
     pub(super) cluster_cidr: String,
     pub(super) service_cidr: String,
     pub(super) authorization_mode: String,
-    pub(super) options: Vec<crate::options::ManifestPatch>,
+    pub(super) options: Vec<super::manifest_patch::ManifestPatch>,
     /// What tells this program from another one.
     pub(super) program: &'a str,
 }

@@ -7,24 +7,28 @@ mod admin;
 mod controllers;
 mod crashes;
 mod manifest_dir;
+mod manifest_patch;
 mod manifests;
 mod revision;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use k8s_openapi::api::core::v1::Namespace;
-use kube_cluster_compose::{Failure, objects, rbac};
+use kube_cluster_compose::{Assembly, Failure, RunningNode, Supervisor, objects};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
-use kube_cluster_programs::{demo_image, etcd_member, host};
+use kube_cluster_programs::{demo_image, etcd_member};
 use kube_node::seam::Runtime as Seam;
 
-use super::control_plane::{ControlPlane, is_ready_in_time, until};
-use super::ha::{EtcdMembers, Membership};
-use super::{Flags, Parts, Runtime, control_plane, dns, maintenance, mesh, node, pki, pod_network, proxy};
+use crate::control_plane::ControlPlane;
+use crate::ha::{EtcdMembers, Membership};
+use crate::node::NodeRole;
+use crate::{MachineConfig, Runtime, maintenance, node, pki, pod_network, ranges};
 use manifests::Plan;
 
-pub(super) use admin::retrying;
 pub(super) use manifest_dir::stop;
 pub(super) use manifests::{PROGRAM, ROLES};
 pub(super) use revision::refresh;
@@ -34,90 +38,101 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Starts the node with its static pods, and then what a control plane in this process would have started too.
 pub(super) async fn start(
-    flags: &Flags,
-    parts: &mut Parts,
+    machine: &MachineConfig,
+    supervisor: &Supervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlane, Failure> {
-    if flags.runtime() != Runtime::Embedded {
+    if machine.runtime() != Runtime::Embedded {
         return Err("--static-pods: their image is made for the embedded runtime, which needs root".into());
     }
-    let host = host::host_name();
-    pki::write_all(flags)?;
-    etcd_member::identity(&flags.data_dir.join("pki"), &host, flags.advertise_address())?;
+    let host = machine.node_name();
+    pki::write_all(machine)?;
+    etcd_member::identity(&machine.data_dir.join("pki"), &host, machine.advertise_address())?;
     // The store, and the socket by which the API server reaches it.
     for folder in ["store", "etcd"] {
-        make_private(&flags.data_dir.join(folder))?;
+        make_private(&machine.data_dir.join(folder))?;
     }
-    let control_plane = ControlPlane::outside(admin::client(flags), pki::open(flags)?)?;
-    // Pods with a network of their own wait for it; those of the control plane have the machine's.
-    let policies = node::enforce(flags, control_plane.accounts()(rbac::POLICIES), &host, parts)?;
-    let (gate, enforced) = policies.unzip();
-    let runtime = node::open_runtime(flags, gate, parts, progress).await?;
-    let (membership, program) = (Membership::read(&flags.data_dir)?, program(&*runtime).await?);
-    let config = node::first_config(flags, &host, dns::address(flags))?;
-    let agent = async {
-        let ready = node::run_agent(flags, &control_plane, runtime.clone(), config, parts).await?;
-        until_api_answers(&control_plane.api.admin_without_retries()).await;
-        pod_network::until_up(flags, ready).await
-    };
-    let running = async {
-        tokio::select! {
-            ready = agent => ready.map(drop),
-            never = crashes::report(&*runtime) => match never {},
-        }
-    };
-    bring_up(flags, &plan(flags, &host, membership.as_ref(), &program), running).await?;
+    let assembly = Assembly::impersonating(admin::client(machine), supervisor.clone());
+    let control_plane = ControlPlane { assembly, pki: pki::open(machine)? };
+    let node = start_node(machine, &control_plane, progress).await?;
     progress.ready(
         "control plane",
-        &format!("{} as static pods of {host}, from {}", ROLES.join(", "), flags.manifests().display()),
+        &format!("{} as static pods of {host}, from {}", ROLES.join(", "), machine.manifests().display()),
     );
-    control_plane::grant(flags, &mut control_plane.built_in(parts)).await;
-    let services = control_plane.client("system:kube-proxy", &[]);
-    proxy::start(flags, services.clone(), &host, parts, progress).await?;
-    let others = mesh::start(flags, services, &host, parts, progress).await?;
-    dns::start(flags, &control_plane, others, parts, progress).await?;
-    controllers::start(flags, membership.as_ref(), &control_plane, parts).await?;
-    if let Some(enforced) = enforced {
-        is_ready_in_time("network policy enforcement", until(enforced)).await?;
-    }
-    revision::rolled_out(flags, &control_plane.admin(), &host).await;
+    node::wait_for_network(machine, &node, progress).await?;
+    controllers::start(machine, &control_plane).await?;
+    revision::rolled_out(machine, &control_plane.assembly.admin(), &host).await;
     Ok(control_plane)
 }
 
+/// Writes the manifests, and returns when the API server that they start has the node.
+async fn start_node(
+    machine: &MachineConfig,
+    ControlPlane { assembly, pki }: &ControlPlane,
+    progress: &mut Progress,
+) -> Result<RunningNode, Failure> {
+    let opened = node::open_runtime(machine, assembly.supervisor(), progress).await?;
+    let (runtime, host) = (opened.runtime.clone(), machine.node_name());
+    let (membership, program) = (Membership::read(&machine.data_dir)?, program(&*runtime).await?);
+    let api_ready = until_api_is_ready(assembly.clone(), machine.has_rbac()).boxed().shared();
+    let started = async {
+        let node = node::start(
+            machine,
+            assembly,
+            opened,
+            NodeRole::StaticPods(pki, api_ready.clone().boxed()),
+            progress,
+        )
+        .await?;
+        api_ready.await;
+        pod_network::until_up(machine, node.ready.clone()).await.map(|_| node)
+    };
+    let running = async {
+        tokio::select! {
+            node = started => node,
+            never = crashes::report(&*runtime) => match never {},
+        }
+    };
+    bring_up(machine, &plan(machine, &host, membership.as_ref(), &program), running).await
+}
+
 /// Waits for a read that needs the store. No admission can refuse that, unlike the kubelet's registration.
-async fn until_api_answers(admin: &kube::Client) {
-    let namespaces = objects::all::<Namespace>(admin);
+async fn until_api_is_ready(assembly: Assembly, has_rbac: bool) {
+    let namespaces = objects::all::<Namespace>(&assembly.admin_without_retries());
     while namespaces.get("kube-system").await.is_err() {
         tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    if has_rbac {
+        assembly.grant_addon_roles().await;
     }
 }
 
 /// Writes the manifests that are not there, and waits for `agent`: the kubelet, which starts them, and the API server.
 async fn bring_up(
-    flags: &Flags,
+    machine: &MachineConfig,
     plan: &Plan<'_>,
-    agent: impl Future<Output = Result<(), Failure>>,
-) -> Result<(), Failure> {
+    agent: impl Future<Output = Result<RunningNode, Failure>>,
+) -> Result<RunningNode, Failure> {
     if let Some(membership) = plan.membership.filter(|membership| !membership.votes) {
-        return tokio::try_join!(enter(flags, plan, membership), agent).map(drop);
+        return tokio::try_join!(enter(machine, plan, membership), agent).map(|((), node)| node);
     }
-    manifest_dir::write(&flags.manifests(), plan, &ROLES)?;
+    manifest_dir::write(&machine.manifests(), plan, &ROLES)?;
     if plan.membership.is_some() {
         // After a power cut the others may come at any time.
         return tokio::select! {
             ready = agent => ready,
-            removed = maintenance::removed(&flags.data_dir) => Err(removed),
+            removed = maintenance::removed(&machine.data_dir) => Err(removed),
         };
     }
-    let logs = flags.data_dir.join("logs");
+    let logs = machine.data_dir.join("logs");
     let silent =
         |_| format!("the control plane is not responding; see its container logs under {}", logs.display());
     tokio::time::timeout(TIMEOUT, agent).await.map_err(silent)?
 }
 
 /// Makes this machine's store a member with a vote. The other roles come after that, for a learner does not serve them.
-async fn enter(flags: &Flags, plan: &Plan<'_>, membership: &Membership) -> Result<(), Failure> {
-    let (members, folder) = (EtcdMembers::new(&flags.data_dir, membership)?, flags.manifests());
+async fn enter(machine: &MachineConfig, plan: &Plan<'_>, membership: &Membership) -> Result<(), Failure> {
+    let (members, folder) = (EtcdMembers::new(&machine.data_dir, membership)?, machine.manifests());
     if !folder.join("etcd.yaml").exists() {
         members.add().await?;
     }
@@ -125,7 +140,7 @@ async fn enter(flags: &Flags, plan: &Plan<'_>, membership: &Membership) -> Resul
     members.promote().await?;
     let mut membership = membership.clone();
     membership.votes = true;
-    membership.write(&flags.data_dir)?;
+    membership.write(&machine.data_dir)?;
     manifest_dir::write(&folder, &Plan { membership: Some(&membership), ..plan.clone() }, &ROLES)
 }
 
@@ -138,22 +153,23 @@ async fn program(runtime: &dyn Seam) -> Result<String, Failure> {
 }
 
 fn plan<'a>(
-    flags: &'a Flags,
+    machine: &'a MachineConfig,
     host: &'a str,
     membership: Option<&'a Membership>,
     program: &'a str,
 ) -> Plan<'a> {
-    let modes: Vec<String> = flags.authorization_mode.iter().map(ToString::to_string).collect();
+    let modes: Vec<String> =
+        machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
     Plan {
-        data_dir: &flags.data_dir,
+        data_dir: &machine.data_dir,
         node: host,
         membership,
-        advertise_address: flags.advertise_address(),
-        secure_port: flags.secure_port,
-        cluster_cidr: super::families::joined(&flags.cluster_cidrs()),
-        service_cidr: super::families::joined(&flags.service_cidrs()),
+        advertise_address: machine.advertise_address(),
+        secure_port: machine.control_plane.secure_port,
+        cluster_cidr: ranges::comma_separated(&machine.cluster_cidrs()),
+        service_cidr: ranges::comma_separated(&machine.service_cidrs()),
         authorization_mode: modes.join(","),
-        options: super::options::manifest_patches(flags),
+        options: manifest_patch::manifest_patches(machine),
         program,
     }
 }

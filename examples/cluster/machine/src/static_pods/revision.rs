@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::manifest_dir::put;
 use super::manifests::{PROGRAM, ROLES, updated};
-use crate::Flags;
+use crate::MachineConfig;
 use crate::maintenance::keys::short;
 
 /// Those files by role, below the data directory.
@@ -30,27 +30,27 @@ pub(super) fn of(data_dir: &Path, role: &str, program: &str) -> String {
 }
 
 /// The text of a role's manifest and its annotation, if it has both.
-fn read(flags: &Flags, role: &str) -> Option<(String, String)> {
-    let text = std::fs::read_to_string(flags.manifests().join(format!("{role}.yaml"))).ok()?;
+fn read(machine: &MachineConfig, role: &str) -> Option<(String, String)> {
+    let text = std::fs::read_to_string(machine.manifests().join(format!("{role}.yaml"))).ok()?;
     let revision = text.split_once(&format!("{PROGRAM}: "))?.1.lines().next()?.trim().to_owned();
     Some((text, revision))
 }
 
 /// Has the kubelet replace the pods whose files have changed.
-pub(crate) fn refresh(flags: &Flags) -> Result<(), Failure> {
-    for (role, (text, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(flags, role)?))) {
-        let wanted = of(&flags.data_dir, role, revision.split('.').next().unwrap_or_default());
+pub(crate) fn refresh(machine: &MachineConfig) -> Result<(), Failure> {
+    for (role, (text, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(machine, role)?))) {
+        let wanted = of(&machine.data_dir, role, revision.split('.').next().unwrap_or_default());
         if wanted != revision {
-            put(&flags.manifests(), role, &updated(&text, &wanted))?;
+            put(&machine.manifests(), role, &updated(&text, &wanted))?;
         }
     }
     Ok(())
 }
 
 /// Waits until the pods that run are those of the manifests, and are ready: only then may the next machine be upgraded.
-pub(super) async fn rolled_out(flags: &Flags, admin: &Client, node: &str) {
+pub(super) async fn rolled_out(machine: &MachineConfig, admin: &Client, node: &str) {
     let pods = objects::namespaced::<Pod>(admin, "kube-system");
-    for (role, (_, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(flags, role)?))) {
+    for (role, (_, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(machine, role)?))) {
         let (name, pods) = (format!("{role}-{node}"), &pods);
         let ready = async {
             while !pods.get(&name).await.is_ok_and(|pod| {

@@ -21,6 +21,7 @@ impl Removed {
         Ok(kubeconfig::replace(&dir.join(MARKER), &format!("{Self}\n"))?)
     }
 
+    /// Fails if `dir` has the mark.
     pub fn check(dir: &Path) -> Result<(), Self> {
         if dir.join(MARKER).exists() { Err(Self) } else { Ok(()) }
     }

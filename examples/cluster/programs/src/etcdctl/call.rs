@@ -30,6 +30,8 @@ enum Place {
 }
 
 /// A member of the cluster.
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "no public API")]
 pub struct Server {
     /// As the user has written it.
     pub(super) url: String,

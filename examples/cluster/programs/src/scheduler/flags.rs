@@ -17,6 +17,8 @@ use crate::{client, stock_flags};
 /// Assigns pods to nodes.
 #[derive(Parser)]
 #[command(name = "kube-scheduler", version)]
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "no public API")]
 pub struct Flags {
     /// A KubeSchedulerConfiguration, YAML or JSON.
     #[arg(long, value_name = "FILE")]

@@ -3,7 +3,7 @@
 use crate::stock_flags::Ignored;
 
 /// Each with the reason. `upstream.txt` lists all flags of upstream's: what is not here has an effect.
-pub const FLAGS: &[Ignored] = &[
+pub(crate) const FLAGS: &[Ignored] = &[
     ("admission-control", "use --enable-admission-plugins"),
     ("aggregator-reject-forwarding-redirect", "redirects from aggregated API servers are never followed"),
     ("allow-metric-labels", METRICS),

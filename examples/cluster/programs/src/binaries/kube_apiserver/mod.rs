@@ -17,9 +17,8 @@ use kube::Client;
 use kube_api::auth::AuthorizationMode;
 use kube_api::serve::serve;
 use kube_api::{ApiServer, User};
-use kube_cluster_compose::kubelets::measurements;
+use kube_cluster_compose::kubelets::serve_metrics;
 use kube_cluster_compose::{Failure, rbac};
-use kube_ctrl_metrics::MetricsServer;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -28,8 +27,7 @@ use flags::Flags;
 
 #[doc(hidden)]
 pub use features::emulated_version;
-#[doc(hidden)]
-pub use ignored::FLAGS as IGNORED;
+pub(crate) use ignored::FLAGS as IGNORED;
 #[doc(hidden)]
 pub use options::Options;
 
@@ -51,20 +49,6 @@ async fn grant_controllers(api: &ApiServer) {
     if let Err(error) = rbac::grant_controllers(&admin).await {
         tracing::warn!(%error, "failed to grant system:kube-controller-manager the permissions of all controllers");
     }
-}
-
-/// Lets a server answer `metrics.k8s.io`; what scrapes the kubelets for that.
-#[doc(hidden)]
-pub async fn serve_metrics(
-    api: &ApiServer,
-    shutdown: CancellationToken,
-) -> impl Future<Output = ()> + Send + use<> {
-    let metrics = MetricsServer::new(kube_ctrl_metrics::Config::default());
-    api.add_fallback("metrics.k8s.io", "v1beta1", measurements(&metrics)).await;
-    metrics.run(
-        Client::new(api.as_user(User::new(rbac::METRICS_ACCOUNT, ["system:authenticated"])), "default"),
-        shutdown,
-    )
 }
 
 /// Runs the program.

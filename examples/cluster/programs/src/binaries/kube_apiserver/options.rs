@@ -19,6 +19,8 @@ use crate::encryption::EncryptionFlags;
 use crate::users::UserFlags;
 
 #[derive(Parser)]
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "no public API")]
 pub struct Options {
     #[command(flatten)]
     features: FeatureFlags,

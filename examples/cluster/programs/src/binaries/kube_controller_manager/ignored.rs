@@ -4,7 +4,7 @@ use crate::serving_flags::IGNORED;
 use crate::stock_flags::Ignored;
 
 /// All of them, each with the reason.
-pub fn flags() -> Vec<Ignored> {
+pub(crate) fn flags() -> Vec<Ignored> {
     [IGNORED, OWN].concat()
 }
 

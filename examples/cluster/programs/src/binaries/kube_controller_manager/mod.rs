@@ -23,8 +23,7 @@ use crate::health::{Check, Health, master};
 use crate::{reach, roles};
 use flags::Flags;
 
-#[doc(hidden)]
-pub use ignored::flags as ignored_flags;
+pub(crate) use ignored::flags as ignored_flags;
 
 const NAME: &str = "kube-controller-manager";
 /// The port that upstream serves on.
@@ -33,6 +32,7 @@ const PORT: u16 = 10257;
 /// The flags that `cluster` passes on.
 #[derive(clap::Parser)]
 #[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "no public API")]
 pub struct Options {
     #[command(flatten)]
     #[doc(hidden)]

@@ -11,6 +11,8 @@ use kube_ctrl::nodelifecycle::EvictionRates;
 use super::volumes::Volumes;
 
 #[derive(clap::Args)]
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "no public API")]
 pub struct Settings {
     /// The controllers to run; `*` enables all, `-NAME` disables one.
     #[arg(long, default_value = "*", value_delimiter = ',', value_name = "NAMES")]

@@ -30,6 +30,8 @@ const CONNECTIONS: usize = 128;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What the process says about itself.
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "no public API")]
 pub struct Serving {
     health: SocketAddr,
     metrics: SocketAddr,
@@ -50,6 +52,7 @@ struct State {
 type Answer = (StatusCode, &'static str, String);
 
 impl Serving {
+    /// The endpoints that `settings` name.
     pub fn new(settings: &Settings, status: watch::Receiver<Status>, mut registry: Registry) -> Self {
         let (healthz, livez) = (Codes::default(), Codes::default());
         let ours = registry.sub_registry_with_prefix("kubeproxy");

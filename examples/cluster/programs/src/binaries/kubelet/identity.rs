@@ -1,18 +1,16 @@
 //! As whom the kubelet speaks to the API server, and as whom it answers.
 
 use std::path::Path;
-use std::pin::Pin;
 
 use kube::Client;
 use kube::config::Kubeconfig;
 use kube_api::pki::Identity;
-use kube_cluster_compose::Failure;
+use kube_cluster_compose::{Failure, Node, Supervisor};
+use kube_node::Settings;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
-use kube_node::{Agent, Settings};
-use tokio_util::sync::CancellationToken;
 
 use super::flags::Flags;
-use crate::node_role::{Shown, serve_kubelet_at};
+use crate::node_role::{Shown, kubelet_listener};
 use crate::{client, node_identity};
 
 /// Whose certificates are kept where.
@@ -27,7 +25,7 @@ fn config(flags: &Flags, settings: &Settings) -> IdentityConfig {
 pub(crate) async fn client(
     flags: &Flags,
     settings: &Settings,
-    shutdown: &CancellationToken,
+    supervisor: &Supervisor,
 ) -> Result<Client, Failure> {
     if flags.bootstrap_kubeconfig.is_none() && !settings.rotate_certificates {
         return client::from_kubeconfig(&flags.kubeconfig).await;
@@ -37,34 +35,32 @@ pub(crate) async fn client(
     let identity = node_identity::obtain(&flags.kubeconfig, bootstrap, &config(flags, settings)).await?;
     let client = identity.client();
     if settings.rotate_certificates {
-        tokio::spawn(identity.run(shutdown.clone()));
+        supervisor.spawn_infallible("client certificate", identity.run(supervisor.shutdown()));
     }
     Ok(client)
 }
 
-type Served = Pin<Box<dyn Future<Output = ()> + Send>>;
-
 /// Listens for the API server, unless the settings say not to.
-pub(crate) async fn serve(
+pub(crate) async fn listen(
     flags: &Flags,
     settings: &Settings,
-    agent: &Agent,
+    node: Node,
     client: Client,
-    shutdown: &CancellationToken,
-) -> Result<Served, Failure> {
-    let Some(address) = settings.address else { return Ok(Box::pin(std::future::ready(()))) };
+    supervisor: &Supervisor,
+) -> Result<Node, Failure> {
+    let Some(address) = settings.address else { return Ok(node) };
     let ca = read(settings.client_ca_file.as_deref(), "--client-ca-file")?;
     let (cert, key) = (settings.tls_cert_file.as_deref(), settings.tls_private_key_file.as_deref());
     if cert.or(key).is_some() || !settings.rotate_server_certificates {
         let cert_pem = read(cert, "--tls-cert-file or --rotate-server-certificates")?;
         let identity = Identity { cert_pem, key_pem: read(key, "--tls-private-key-file")? };
-        let shown = Shown::Always(&identity);
-        return Ok(Box::pin(serve_kubelet_at(agent, shown, &ca, address, shutdown.clone()).await?));
+        let (listener, tls) = kubelet_listener(Shown::Always(&identity), &ca, address).await?;
+        return Ok(node.listen(listener, tls));
     }
     let serving = ServingIdentity::open(&config(flags, settings))?;
-    let served = serve_kubelet_at(agent, Shown::Newest(&serving), &ca, address, shutdown.clone()).await?;
-    tokio::spawn(serving.run(client, shutdown.clone()));
-    Ok(Box::pin(served))
+    let (listener, tls) = kubelet_listener(Shown::Newest(&serving), &ca, address).await?;
+    supervisor.spawn_infallible("serving certificate", serving.run(client, supervisor.shutdown()));
+    Ok(node.listen(listener, tls))
 }
 
 /// The content of a file that `flag` or the configuration file names.

@@ -4,7 +4,7 @@
 use crate::stock_flags::Ignored;
 
 /// Each with the reason.
-pub const FLAGS: &[Ignored] = &[
+pub(crate) const FLAGS: &[Ignored] = &[
     (
         "experimental-allocatable-ignore-eviction",
         "hard eviction thresholds are always subtracted from node allocatable",

@@ -11,17 +11,16 @@ mod runtime;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use kube_cluster_compose::Failure;
+use kube_cluster_compose::{Assembly, Failure, Node, Supervisor};
 use kube_node::adapter::logind::Logind;
-use kube_node::{Agent, Clock, LocalVolumes, Settings, VolumeFolders};
+use kube_node::{Agent, LocalVolumes, Settings, VolumeFolders};
 use tokio_util::sync::CancellationToken;
 
 use crate::state_dir::StateDir;
 use crate::{demo, pod_validation, roles};
 use flags::Flags;
 
-#[doc(hidden)]
-pub use ignored::FLAGS as IGNORED;
+pub(crate) use ignored::FLAGS as IGNORED;
 #[doc(hidden)]
 pub use options::Options;
 
@@ -48,16 +47,17 @@ pub fn main() -> ExitCode {
 async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
     // Simulated nodes keep nothing, so that many may name the same folder.
     let _ours = (!flags.fake_runtime).then(|| StateDir::open(&flags.root_dir)).transpose()?;
-    let client = identity::client(flags, &settings, &shutdown).await?;
-    network::keep_ways(flags, &settings, &shutdown).await?;
-    let runtime = runtime::open(flags, &settings).await?;
-    let agent = Agent::new(client.clone(), runtime, Vec::new(), Clock::system(), settings.agent.clone())?;
-    // It is asked only if pods have time to end.
-    let mut agent = agent.with_shutdown_source(Arc::new(Logind::default()));
-    if let Some(dir) = &flags.local_volumes {
-        agent = agent.with_local_volumes(LocalVolumes::new(VolumeFolders::new(dir.clone())));
-    }
-    let server = identity::serve(flags, &settings, &agent, client, &shutdown).await?;
-    tokio::join!(server, agent.run(shutdown));
-    Ok(())
+    let supervisor = Supervisor::new(&shutdown);
+    let client = identity::client(flags, &settings, &supervisor).await?;
+    let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, settings.agent.clone());
+    let node = network::mesh(flags, &settings).await?.into_iter().fold(node, Node::routes);
+    let volumes = flags.local_volumes.clone().map(|dir| LocalVolumes::new(VolumeFolders::new(dir)));
+    let node = node.hosts_api_server(async {}).configure_agent(|agent| {
+        // Logind is asked only if pods have a shutdown grace period.
+        let agent = agent.with_shutdown_source(Arc::new(Logind::default()));
+        Ok(volumes.into_iter().fold(agent, Agent::with_local_volumes))
+    });
+    let node = identity::listen(flags, &settings, node, client.clone(), &supervisor).await?;
+    Assembly::as_node(client, supervisor.clone()).start_node(node)?;
+    Ok(supervisor.wait().await?)
 }

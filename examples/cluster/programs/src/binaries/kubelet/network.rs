@@ -1,4 +1,4 @@
-//! The pod network of this node, and the ways to other machines' pods.
+//! The pod network of this node, and the routes to other machines' pods.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,14 +8,13 @@ use kube_node::Settings;
 use kube_node::network::NetworkConfig;
 use kube_node::network::mesh::{Mesh, MeshConfig, Router};
 use kube_node::seam::NetworkPlugin;
-use tokio_util::sync::CancellationToken;
 
 use super::flags::Flags;
 use crate::client;
 use crate::node_role::pod_network_with;
 
-/// The ways to other machines' pods, if they are to be made here.
-fn ways(flags: &Flags, settings: &Settings) -> Option<MeshConfig> {
+/// The routes to other machines' pods, if they are to be made here.
+fn mesh_config(flags: &Flags, settings: &Settings) -> Option<MeshConfig> {
     let mode = flags.pod_network.filter(|_| !flags.fake_runtime)?;
     let mut config = MeshConfig::new(settings.agent.node_name.clone());
     (config.mode, config.cluster_cidrs) = (mode, flags.cluster_cidr.clone());
@@ -23,24 +22,16 @@ fn ways(flags: &Flags, settings: &Settings) -> Option<MeshConfig> {
     Some(config)
 }
 
-/// Keeps them until `shutdown`.
-pub(crate) async fn keep_ways(
-    flags: &Flags,
-    settings: &Settings,
-    shutdown: &CancellationToken,
-) -> Result<(), Failure> {
-    if let Some(config) = ways(flags, settings) {
-        let kubeconfig = flags.pod_network_kubeconfig.as_ref().unwrap_or(&flags.kubeconfig);
-        let mesh = Mesh::new(client::from_kubeconfig(kubeconfig).await?, config)?;
-        tokio::spawn(mesh.run(shutdown.clone()));
-    }
-    Ok(())
+pub(crate) async fn mesh(flags: &Flags, settings: &Settings) -> Result<Option<Mesh>, Failure> {
+    let Some(config) = mesh_config(flags, settings) else { return Ok(None) };
+    let kubeconfig = flags.pod_network_kubeconfig.as_ref().unwrap_or(&flags.kubeconfig);
+    Ok(Some(Mesh::new(client::from_kubeconfig(kubeconfig).await?, config)?))
 }
 
 /// The network of the embedded runtime's pods.
 pub(crate) async fn of_pods(flags: &Flags, settings: &Settings) -> Result<Arc<dyn NetworkPlugin>, Failure> {
     let mut mtus = Vec::new();
-    if let Some(router) = ways(flags, settings).map(Router::new).transpose()? {
+    if let Some(router) = mesh_config(flags, settings).map(Router::new).transpose()? {
         mtus = settings
             .agent
             .node_ips

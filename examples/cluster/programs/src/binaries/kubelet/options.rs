@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use super::fields::Fields;
 
 #[derive(Parser)]
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "no public API")]
 pub struct Options {
     /// A KubeletConfiguration, YAML or JSON. Flags take precedence.
     #[arg(long, value_name = "FILE")]

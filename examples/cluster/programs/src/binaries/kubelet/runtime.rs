@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kube_cluster_compose::Failure;
+use kube_cluster_compose::{Failure, Supervisor};
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::Runtime;
 use kube_node::{Clock, Settings};
@@ -13,20 +13,24 @@ use super::network;
 use crate::node_role::open_cri;
 
 /// The runtime that the flags and settings name: a simulated one, one that speaks CRI, or the embedded one.
-pub(crate) async fn open(flags: &Flags, settings: &Settings) -> Result<Arc<dyn Runtime>, Failure> {
+pub(crate) async fn open(
+    flags: &Flags,
+    settings: &Settings,
+    supervisor: &Supervisor,
+) -> Result<Arc<dyn Runtime>, Failure> {
     Ok(match &settings.runtime_endpoint {
         _ if flags.fake_runtime => Arc::new(FakeRuntime::new(Clock::system(), Vec::new())),
         Some(url) => {
             flags.network.refuse_settings("are for the embedded runtime: a CRI runtime has its own")?;
             let socket = Path::new(url.strip_prefix("unix://").unwrap_or(url));
             let runtime = open_cri(socket, settings.cgroup_driver).await?;
-            tokio::spawn(flags.images.beside_cri(&flags.root_dir, &runtime)?);
+            supervisor.spawn_until_shutdown("images", flags.images.beside_cri(&flags.root_dir, &runtime)?);
             Arc::new(runtime)
         }
         None => {
             let network = network::of_pods(flags, settings).await?;
             let (runtime, images) = flags.images.open_embedded(&flags.root_dir, network).await?;
-            tokio::spawn(images);
+            supervisor.spawn_until_shutdown("images", images);
             Arc::new(runtime)
         }
     })

@@ -1,0 +1,180 @@
+//! The start of a cluster, one role after the other.
+
+use std::mem::{replace, take};
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use kube_api::ApiServer;
+use kube_api::auth::AuthorizationMode;
+use kube_api::kinds::Kinds;
+use kube_ctrl::ControllerManager;
+use kube_store::{MemoryStore, Store};
+use tokio::sync::watch;
+
+use super::Builder;
+use crate::clients::{self, ADMIN_ACCOUNT, Clients};
+use crate::cluster::NodeDefaults;
+use crate::kubelets::{self, Agents, Elsewhere};
+use crate::working::Roles;
+use crate::{Assembly, Cluster, Dns, Error, Node, Result, node, rbac, volumes};
+
+/// A cluster whose API server runs. Each method starts what the [`Builder`] was told, at most once, and waits until it is ready.
+/// Dropping that wait leaves the component starting.
+#[derive(Debug)]
+#[must_use]
+pub struct Startup {
+    cluster: Cluster,
+    remaining: Builder,
+}
+
+impl Startup {
+    pub(super) async fn new(mut builder: Builder) -> Result<Self> {
+        let store = builder.store.take().unwrap_or_else(|| Arc::new(MemoryStore::new()));
+        let (clock, seed) = (builder.clock.unwrap_or(builder.api.clock), builder.seed.or(builder.api.seed));
+        (builder.api.clock, builder.api.seed) = (clock, seed);
+        let (kubelets, roles) =
+            (Arc::new(Agents::new(Elsewhere(builder.connector.take()))), Roles::default());
+        let api =
+            roles.list_in(api_builder(&mut builder, store.clone()).await?.node_connector(kubelets.clone()));
+        let api = api.build().await.map_err(Error::of("kube-apiserver"))?;
+
+        let transport = builder
+            .transport
+            .take()
+            .into_iter()
+            .fold(clients::direct(api.clone()), |transport, wrap| wrap(transport));
+        let clients = Clients::InProcess { transport: transport.clone(), privileged: builder.privileged };
+        let supervisor = builder.supervisor.clone().unwrap_or_default();
+        let _stop = builder.supervisor.is_none().then(|| Arc::new(supervisor.shutdown().drop_guard()));
+        let (assembly, node_defaults) =
+            (Assembly { clients, supervisor, clock }, node_defaults(&mut builder));
+        let cluster = Cluster {
+            api,
+            store,
+            assembly,
+            transport,
+            kubelets,
+            roles,
+            seed,
+            node_defaults,
+            addon_roles: Arc::default(),
+            _stop,
+        };
+        Ok(Self { cluster, remaining: builder })
+    }
+
+    /// The cluster so far.
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    /// Starts the controller manager. `change` gets it before the builder's own changes do.
+    ///
+    /// # Errors
+    /// If its settings are wrong.
+    pub async fn start_controllers(
+        &mut self,
+        change: impl FnOnce(ControllerManager) -> ControllerManager,
+    ) -> Result<()> {
+        let builder = &mut self.remaining;
+        if replace(&mut builder.no_controllers, true) {
+            return Ok(());
+        }
+        if builder.provisioned > 0 {
+            volumes::create_class(&self.cluster.admin()).await?;
+            let nodes = Vec::from_iter((1..=builder.provisioned).map(node::numbered_name));
+            builder.manager.push(Box::new(|manager| {
+                manager.with_account(ADMIN_ACCOUNT, |informers| volumes::in_memory(informers, nodes))
+            }));
+        }
+        let changes = take(&mut builder.manager);
+        let change = |manager| changes.into_iter().fold(change(manager), |manager, change| change(manager));
+        self.cluster.start_controllers(take(&mut builder.controllers), change).await
+    }
+
+    /// Starts the scheduler, and returns its readiness; `None` if there is none to start.
+    ///
+    /// # Errors
+    /// If its settings are wrong.
+    pub async fn start_scheduler(&mut self) -> Result<Option<watch::Receiver<bool>>> {
+        if replace(&mut self.remaining.no_scheduler, true) {
+            return Ok(None);
+        }
+        self.cluster.start_scheduler(take(&mut self.remaining.scheduler)).await.map(Some)
+    }
+
+    /// Starts all that is left.
+    ///
+    /// # Errors
+    /// [`Error::Component`] names the component that did not start.
+    pub async fn finish(mut self) -> Result<Cluster> {
+        self.start_controllers(|manager| manager).await?;
+        self.start_scheduler().await?;
+        let Self { cluster, remaining: mut builder } = self;
+        let simulated =
+            (1..=builder.simulated).map(|n| Node::numbered(n, node::fake_runtime(cluster.clock())));
+        let nodes = Vec::from_iter(take(&mut builder.nodes).into_iter().chain(simulated));
+        let first = nodes.first().map_or_else(
+            || kube_node::Config { node_name: "control-plane".into(), ..Default::default() },
+            |node| node.config.clone(),
+        );
+        if let Some(dns) = builder.dns {
+            start_dns(&cluster, dns, &first.node_name).await?;
+        }
+        try_join_all(nodes.into_iter().map(|node| cluster.add_node(node))).await?;
+        if builder.metrics_api {
+            start_metrics_api(&cluster).await;
+        }
+        #[cfg(feature = "ingress")]
+        if let Some(ingress) = builder.ingress {
+            cluster.grant_addon_roles().await;
+            if let Some(ready) =
+                cluster.assembly.start_ingress(ingress, &first.node_name, first.node_ips).await?
+            {
+                cluster.until_ready("ingress", ready).await?;
+            }
+        }
+        Ok(cluster)
+    }
+}
+
+async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kube_api::Builder> {
+    let mut api = ApiServer::builder(store).config(builder.api.clone());
+    if !builder.kinds.is_empty() {
+        let own = Vec::from_iter(builder.kinds.drain(..).map(Arc::new));
+        api =
+            api.kinds_at(move |level| Ok(Arc::new(Kinds::new(Kinds::at(level).iter().chain(&own).cloned()))));
+    }
+    api = api.authorization([AuthorizationMode::Node, AuthorizationMode::Rbac]);
+    for change in take(&mut builder.api_server) {
+        api = change(api).await.map_err(Error::of("kube-apiserver"))?;
+    }
+    Ok(api)
+}
+
+fn node_defaults(builder: &mut Builder) -> NodeDefaults {
+    let usual = crate::nth_address(builder.api.service_cidr, crate::DNS_ADDRESS_INDEX);
+    let cluster_dns = builder.dns.as_mut().and_then(|dns| {
+        dns.service_ip = dns.service_ip.or(usual);
+        dns.service_ip
+    });
+    NodeDefaults { cluster_dns, network_policies: builder.network_policies }
+}
+
+async fn start_dns(cluster: &Cluster, dns: Dns, node: &str) -> Result<()> {
+    cluster.grant_addon_roles().await;
+    let supervisor = cluster.assembly.supervisor();
+    let dns = dns.component(&cluster.assembly, node, supervisor.shutdown())?;
+    supervisor.spawn(dns.name, dns.run);
+    cluster.until_ready(dns.name, dns.ready).await
+}
+
+async fn start_metrics_api(cluster: &Cluster) {
+    cluster
+        .assembly
+        .reconcile("the roles of the metrics API", |admin| async move { rbac::grant_metrics(&admin).await })
+        .await;
+    let supervisor = cluster.assembly.supervisor();
+    supervisor
+        .spawn_until_shutdown("metrics", kubelets::serve_metrics(&cluster.api, supervisor.shutdown()).await);
+}

@@ -1,0 +1,54 @@
+//! `cluster certificate`.
+
+use std::path::Path;
+
+use jiff::Timestamp;
+use kube_cluster_compose::certificates::CertificateFile;
+use kube_cluster_compose::{Failure, certificates};
+use kube_cluster_programs::progress::Progress;
+
+use super::status::table;
+
+/// Lists the machine's certificates.
+///
+/// # Errors
+/// If one expires within 30 days.
+pub fn check_certificates(dir: &Path) -> Result<(), Failure> {
+    let (files, now) = (CertificateFile::all(dir), Timestamp::now());
+    if files.is_empty() {
+        return Err(format!("{} has no certificates", dir.display()).into());
+    }
+    let rows = files.iter().filter_map(|file| {
+        let (it, by) = (file.certificate.as_ref()?, if file.is_renewed() { "cluster" } else { "operator" });
+        let (expires, days) = (it.not_after.strftime("%F"), it.not_after.duration_since(now).as_hours() / 24);
+        Some([
+            file.path.display().to_string(),
+            expires.to_string(),
+            days.to_string(),
+            it.issuer.clone(),
+            by.to_owned(),
+        ])
+    });
+    Progress::new().say(&table(["CERTIFICATE", "EXPIRES", "DAYS", "ISSUER", "RENEWED BY"], rows));
+    let warnings: Vec<String> = files.iter().filter_map(|file| file.warning(now)).collect();
+    if warnings.is_empty() { Ok(()) } else { Err(warnings.join("\n").into()) }
+}
+
+/// Issues the machine's certificates again, with new keys. A running machine reloads them.
+///
+/// # Errors
+/// On a worker, which has no CA.
+pub fn rotate_certificates(dir: &Path) -> Result<(), Failure> {
+    if !dir.join("pki/ca.crt").exists() {
+        return Err(format!(
+            "{} has no CA: the kubelet of a worker rotates its own certificates",
+            dir.display()
+        )
+        .into());
+    }
+    for path in certificates::reissue(dir, Timestamp::now())? {
+        Progress::new().say(&format!("{} is issued again", path.display()));
+    }
+    Progress::new().say("a running cluster reloads them and updates its kubeconfigs within 10 s");
+    Ok(())
+}

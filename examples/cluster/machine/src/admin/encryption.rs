@@ -1,0 +1,182 @@
+//! `cluster encryption`. Every step leaves a cluster that works, so an interrupted command is simply run again.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{Node, Secret};
+use kube::api::{ListParams, PostParams};
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::client;
+use kube_cluster_programs::progress::Progress;
+use tokio::time::{Instant, sleep};
+
+use super::Administrator;
+use crate::encryption::keyring::{CONFIGURATION, Keyring};
+use crate::encryption::published::Published;
+use crate::ha;
+use crate::maintenance::state::State;
+
+/// How long all API servers may take to load new keys.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long they may take to erase the earlier versions of Secrets, which rewrites each store's files.
+const ERASE_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+
+/// What [`encryption`] does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum EncryptionAction {
+    /// Encrypt all Secrets, and those written from now on.
+    Enable,
+    /// Encrypt all Secrets with a new key.
+    Rotate,
+    /// Store all Secrets unencrypted again.
+    Disable,
+    /// Show the active key, and the control plane nodes that lack it.
+    Status,
+}
+
+/// Changes or shows the encryption of Secrets at rest.
+///
+/// # Errors
+/// If the cluster does not manage its keys, or a control plane node does not load them.
+pub async fn encryption(administrator: &Administrator, action: EncryptionAction) -> Result<(), Failure> {
+    let mut session = Session::open(administrator).await?;
+    let active = session.keyring.active.clone();
+    match (action, active) {
+        (EncryptionAction::Status, _) => {}
+        (EncryptionAction::Rotate, None) => {
+            return Err("encryption is off: `cluster encryption enable` turns it on".into());
+        }
+        (EncryptionAction::Enable, Some(key)) => session.switch_to(Some(key)).await?,
+        (EncryptionAction::Enable | EncryptionAction::Rotate, _) => {
+            let key = session.keyring.add()?;
+            session.publish(TIMEOUT).await?;
+            session.switch_to(Some(key)).await?;
+        }
+        (EncryptionAction::Disable, _) => session.switch_to(None).await?,
+    }
+    Progress::new().say(&session.status().await?);
+    Ok(())
+}
+
+struct Session {
+    admin: Client,
+    pki: PathBuf,
+    keyring: Keyring,
+}
+
+impl Session {
+    async fn open(Administrator { data_dir, kubeconfig }: &Administrator) -> Result<Self, Failure> {
+        let pki = data_dir.join("pki");
+        if !pki.join(CONFIGURATION).exists() {
+            let why = "it is no control plane node, has its own --encryption-provider-config, or keeps its store in memory";
+            return Err(format!(
+                "the cluster in {} does not manage encryption keys: {why}",
+                data_dir.display()
+            )
+            .into());
+        }
+        let admin =
+            client::from_kubeconfig(&kubeconfig.clone().unwrap_or_else(|| data_dir.join("admin.kubeconfig")))
+                .await?;
+        let own = Keyring::read(&pki)?;
+        let newer = Published::get(&admin).await?.filter(|published| published.generation() > own.generation);
+        Ok(Self { keyring: newer.map_or(Ok(own), |published| published.open(&pki))?, admin, pki })
+    }
+
+    /// Lets a key that all have encrypt, or none. The key before it stays, for snapshots of the store alone.
+    async fn switch_to(&mut self, key: Option<String>) -> Result<(), Failure> {
+        let before = std::mem::replace(&mut self.keyring.active, key.clone());
+        self.keyring.is_rewritten = false;
+        self.publish(TIMEOUT).await?;
+        let count = self.rewrite().await?;
+        Progress::new().say(&format!("{count} Secrets are rewritten"));
+        if before != key {
+            self.keyring
+                .keys
+                .retain(|one| [&key, &before].iter().any(|kept| kept.as_ref() == Some(&one.name)));
+        }
+        self.keyring.is_rewritten = true;
+        self.publish(if key.is_some() { ERASE_TIMEOUT } else { TIMEOUT }).await?;
+        if key.is_some() {
+            Progress::new().say(match State::read(self.pki.parent().unwrap_or(&self.pki))?.external_store {
+                true => "their earlier versions stay in etcd's files and in backups: run `etcdctl compact` and `etcdctl defrag`",
+                false => "their earlier versions are erased from the store, but not from earlier backups",
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns when all API servers have the keyring as it is now.
+    async fn publish(&mut self, timeout: Duration) -> Result<(), Failure> {
+        let (before, end) = (Published::get(&self.admin).await?, Instant::now() + timeout);
+        if before.as_ref().is_some_and(|before| before.generation() > self.keyring.generation) {
+            return Err("another `cluster encryption` is changing the keys".into());
+        }
+        self.keyring.generation += 1;
+        Published::put(&self.admin, before.as_ref(), &self.keyring, &self.pki).await?;
+        loop {
+            match self.behind().await? {
+                None => return Ok(()),
+                Some(nodes) if Instant::now() >= end => {
+                    return Err(format!("{nodes} did not load the keys: start or remove it, and run this command again. All Secrets stay readable").into());
+                }
+                Some(_) => sleep(Duration::from_millis(250)).await,
+            }
+        }
+    }
+
+    /// The nodes whose API servers lack the keyring, if any do.
+    async fn behind(&self) -> Result<Option<String>, Failure> {
+        let Some(published) = Published::get(&self.admin).await? else { return Ok(None) };
+        let nodes = objects::all::<Node>(&self.admin).list(&ListParams::default().labels(ha::LABEL)).await?;
+        // A machine that is alone may have the label or not.
+        let is_ha = self.pki.parent().map(ha::Membership::read).transpose()?.flatten().is_some();
+        let names = nodes.iter().filter(|_| is_ha).map(ResourceExt::name_any);
+        let behind: Vec<_> =
+            names.filter(|node| published.confirmed_by(node) != self.keyring.generation).collect();
+        Ok(match behind.is_empty() {
+            true => (!published.is_confirmed()).then(|| "the API server".to_owned()),
+            false => Some(behind.join(", ")),
+        })
+    }
+
+    /// Writes all Secrets back as they are; how many. One that somebody has written or deleted meanwhile needs it no more.
+    async fn rewrite(&self) -> Result<usize, Failure> {
+        let (mut page, mut count) = (ListParams::default().limit(100), 0);
+        loop {
+            let secrets = objects::all::<Secret>(&self.admin).list(&page).await?;
+            for secret in &secrets.items {
+                let (namespace, name) = (secret.namespace().unwrap_or_default(), secret.name_any());
+                match objects::namespaced::<Secret>(&self.admin, &namespace)
+                    .replace(&name, &PostParams::default(), secret)
+                    .await
+                {
+                    Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
+                    written => {
+                        count += written
+                            .map(|_| 1)
+                            .map_err(|error| format!("Secret {namespace}/{name}: {error}"))?
+                    }
+                }
+            }
+            let Some(token) = secrets.metadata.continue_.filter(|token| !token.is_empty()) else {
+                return Ok(count);
+            };
+            page = page.continue_token(&token);
+        }
+    }
+
+    async fn status(&self) -> Result<String, Failure> {
+        let Keyring { active, is_rewritten, keys, .. } = &self.keyring;
+        let mut text = active.as_ref().map_or("Secrets are not encrypted".to_owned(), |key| {
+            format!("Secrets are encrypted with {key}")
+        });
+        if !is_rewritten && !keys.is_empty() {
+            text += "\nthe last change is unfinished: run its command again";
+        }
+        Ok(text
+            + &self.behind().await?.map(|nodes| format!("\nnot loaded yet by {nodes}")).unwrap_or_default())
+    }
+}

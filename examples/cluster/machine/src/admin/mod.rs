@@ -1,0 +1,13 @@
+//! Commands that run beside a machine, by its data directory. They print their results.
+
+mod backup;
+mod certificate;
+mod encryption;
+pub(crate) mod status;
+mod token;
+
+pub use backup::{backup, list_backups};
+pub use certificate::{check_certificates, rotate_certificates};
+pub use encryption::{EncryptionAction, encryption};
+pub use status::status;
+pub use token::{Administrator, TokenOutput};

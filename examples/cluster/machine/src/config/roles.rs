@@ -1,0 +1,182 @@
+//! What one machine tells its node and its roles. A role's arguments are the flags of its own program, and mean the same in this
+//! process and in a static pod.
+
+use std::net::SocketAddr;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::binaries::{kube_apiserver, kube_controller_manager, kubelet};
+use kube_cluster_programs::role_arguments::{
+    self as role, API_SERVER, CONTROLLER_MANAGER, KUBELET, PROXY, ProxyOptions, SCHEDULER,
+};
+use kube_cluster_programs::scheduler;
+use serde::{Deserialize, Serialize};
+
+use super::labels;
+use crate::maintenance::quota;
+use crate::{MachineConfig, Part, encryption, ranges};
+
+/// A machine's labels and taints, and the arguments of its roles as `--NAME=VALUE`.
+///
+/// A machine that has joined remembers these: an empty list keeps the earlier one, and a list of one empty text clears it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RoleConfig {
+    /// The Kubernetes version to serve, such as `1.36`. It raises that of an existing cluster. Default: the cluster's, or the latest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub emulated_version: Option<String>,
+    /// The most bytes that this machine's store holds. Default: 8 GiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store_quota: Option<u64>,
+    /// The node's labels, as `KEY=VALUE`.
+    pub node_label: Vec<String>,
+    /// The taints that the node is registered with, as `KEY[=VALUE]:EFFECT`.
+    pub node_taint: Vec<String>,
+    /// Arguments of kube-apiserver.
+    pub kube_apiserver_arg: Vec<String>,
+    /// Arguments of kube-controller-manager.
+    pub kube_controller_manager_arg: Vec<String>,
+    /// Arguments of kube-scheduler.
+    pub kube_scheduler_arg: Vec<String>,
+    /// Arguments of the kubelet.
+    pub kubelet_arg: Vec<String>,
+    /// Arguments of kube-proxy.
+    pub kube_proxy_arg: Vec<String>,
+}
+
+impl RoleConfig {
+    /// Each list that was given, and otherwise that of `earlier`; an empty value empties a list.
+    pub(crate) fn or(&self, earlier: Self) -> Self {
+        let or = |given: &Vec<String>, earlier| if given.is_empty() { earlier } else { given.clone() };
+        Self {
+            emulated_version: self.emulated_version.clone().or(earlier.emulated_version),
+            store_quota: self.store_quota.or(earlier.store_quota),
+            node_label: or(&self.node_label, earlier.node_label),
+            node_taint: or(&self.node_taint, earlier.node_taint),
+            kube_apiserver_arg: or(&self.kube_apiserver_arg, earlier.kube_apiserver_arg),
+            kube_controller_manager_arg: or(
+                &self.kube_controller_manager_arg,
+                earlier.kube_controller_manager_arg,
+            ),
+            kube_scheduler_arg: or(&self.kube_scheduler_arg, earlier.kube_scheduler_arg),
+            kubelet_arg: or(&self.kubelet_arg, earlier.kubelet_arg),
+            kube_proxy_arg: or(&self.kube_proxy_arg, earlier.kube_proxy_arg),
+        }
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), Failure> {
+        self.emulated_version.as_deref().map(kube_apiserver::emulated_version).transpose()?;
+        self.node_label.iter().try_for_each(|label| labels::label(label).map(drop))?;
+        self.node_taint.iter().try_for_each(|taint| labels::taint(taint).map(drop))?;
+        let roles = [
+            (API_SERVER, &self.kube_apiserver_arg),
+            (CONTROLLER_MANAGER, &self.kube_controller_manager_arg),
+            (SCHEDULER, &self.kube_scheduler_arg),
+            (KUBELET, &self.kubelet_arg),
+            (PROXY, &self.kube_proxy_arg),
+        ];
+        for (role, arguments) in roles {
+            arguments.iter().try_for_each(|argument| role.argument(argument).map(drop))?;
+        }
+        Ok(())
+    }
+
+    /// Refuses the arguments of roles that a worker does not run.
+    pub(crate) fn check_worker(&self) -> Result<(), Failure> {
+        let lists = [&self.kube_apiserver_arg, &self.kube_controller_manager_arg, &self.kube_scheduler_arg];
+        let version =
+            self.version_argument().or(self.store_quota.map(|bytes| format!("--store-quota={bytes}")));
+        let first = lists.into_iter().flatten().chain(&version).find(|argument| !argument.is_empty());
+        first.map_or(Ok(()), |argument| {
+            Err(format!("{argument} is for the control plane, and this machine is a worker").into())
+        })
+    }
+
+    fn version_argument(&self) -> Option<String> {
+        self.emulated_version.as_ref().map(|version| format!("--emulated-version={version}"))
+    }
+
+    pub(crate) fn quota_bytes(&self) -> u64 {
+        self.store_quota.unwrap_or(quota::DEFAULT_BYTES)
+    }
+
+    pub(crate) fn has_taints(&self) -> bool {
+        self.node_taint.iter().any(|taint| !taint.is_empty())
+    }
+
+    /// Whether the operator has an EncryptionConfiguration of their own.
+    pub(crate) fn has_encryption(&self) -> bool {
+        self.kube_apiserver_arg.iter().any(|argument| role::name(argument) == "encryption-provider-config")
+    }
+
+    pub(crate) fn scheduler(&self) -> Result<scheduler::Flags, Failure> {
+        SCHEDULER.read(&self.kube_scheduler_arg)
+    }
+
+    pub(crate) fn kubelet(&self) -> Result<kubelet::Options, Failure> {
+        KUBELET.read(&self.kubelet_arg)
+    }
+
+    /// Where kube-proxy serves its health, and its metrics.
+    pub(crate) fn proxy_addresses(&self) -> Result<(SocketAddr, SocketAddr), Failure> {
+        let options: ProxyOptions = PROXY.read(&self.kube_proxy_arg)?;
+        Ok((options.healthz_bind_address, options.metrics_bind_address))
+    }
+
+    pub(crate) fn proxy(&self) -> Result<kube_netproxy::Config, Failure> {
+        let (options, usual): (ProxyOptions, _) =
+            (PROXY.read(&self.kube_proxy_arg)?, kube_netproxy::Config::default());
+        Ok(kube_netproxy::Config {
+            node_port_addresses: options.nodeport_addresses,
+            masquerade_all: options.masquerade_all.unwrap_or(usual.masquerade_all),
+            masquerade_bit: options.iptables_masquerade_bit.unwrap_or(usual.masquerade_bit),
+            ..usual
+        })
+    }
+}
+
+impl MachineConfig {
+    /// The operator's arguments, and those that follow from this program's. `pki` is where the server finds that directory.
+    pub(crate) fn api_server_arguments(&self, pki: &std::path::Path) -> Vec<String> {
+        let metrics = self.cluster.has(Part::MetricsServer).then(|| "--builtin-metrics".to_owned());
+        let own =
+            encryption::arguments(self, pki).into_iter().chain(metrics).chain(self.roles.version_argument());
+        own.chain(self.roles.kube_apiserver_arg.iter().filter(|argument| !argument.is_empty()).cloned())
+            .collect()
+    }
+
+    pub(crate) fn api_server_options(&self) -> Result<kube_apiserver::Options, Failure> {
+        let mut arguments = self.api_server_arguments(&self.data_dir.join("pki"));
+        let modes: Vec<_> = self.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
+        for usual in [
+            format!("--authorization-mode={}", modes.join(",")),
+            "--enable-bootstrap-token-auth=true".to_owned(),
+        ] {
+            if !role::displaces(&arguments, &usual) {
+                arguments.push(usual);
+            }
+        }
+        API_SERVER.read(&arguments)
+    }
+
+    pub(crate) fn controller_options(&self) -> Result<kube_controller_manager::Options, Failure> {
+        let range = format!("--cluster-cidr={}", ranges::comma_separated(&self.cluster_cidrs()));
+        CONTROLLER_MANAGER.read(&[&[range], &self.roles.kube_controller_manager_arg[..]].concat())
+    }
+
+    /// Tries the options of the control plane, so that a mistake is told here instead of crashing a static pod.
+    pub(crate) async fn check_options(&self) -> Result<(), Failure> {
+        let options = self.api_server_options()?;
+        let builder = async || {
+            let builder = kube_api::ApiServer::builder(std::sync::Arc::new(kube_store::MemoryStore::new()));
+            options.apply(builder.config(options.config()?)).await.map(|(builder, ..)| builder)
+        };
+        let latest = builder().await?;
+        if !self.roles.kube_apiserver_arg.is_empty() && latest.build().await.is_err() {
+            // The cluster's level is in a store that does not run yet, and may be the one that the options are for.
+            builder().await?.initial_level(kube_api::Level::default()).build().await?;
+        }
+        self.controller_options()?.settings.config()?.validate()?;
+        self.roles.scheduler()?.settings(Default::default()).map(drop)
+    }
+}

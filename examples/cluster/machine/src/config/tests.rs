@@ -1,0 +1,111 @@
+use serde_json::json;
+
+use super::{Backends, MachineConfig, MaintenanceConfig, Runtime, Store};
+
+type Change = fn(&mut MachineConfig);
+
+fn kubelet(change: Change) -> Result<kube_node::Config, String> {
+    let mut machine = MachineConfig::example(change);
+    machine.node.runtime = Some(Runtime::Fake);
+    let mut config = kube_node::Config { node_name: "one".into(), ..Default::default() };
+    machine
+        .validate()
+        .and_then(|()| crate::host_setup::configure(&mut config, &machine))
+        .map_err(|error| error.to_string())?;
+    Ok(config)
+}
+
+#[test]
+fn without_arguments_the_roles_have_their_defaults() {
+    let machine = MachineConfig::new("/data");
+    let (config, usual) =
+        (machine.api_server_options().unwrap().config().unwrap(), kube_api::Config::default());
+    let told = |c: kube_api::Config| {
+        format!(
+            "{:?}",
+            (
+                c.issuer,
+                c.node_ports,
+                c.event_ttl,
+                c.request_timeout,
+                c.node_address_types,
+                c.max_requests_inflight,
+                c.dial_endpoints
+            )
+        )
+    };
+    assert_eq!(told(config), told(usual));
+    let config = machine.controller_options().unwrap().settings.config().unwrap();
+    let usual =
+        kube_ctrl::Config { cluster_cidr: "10.244.0.0/16".into(), clock: config.clock, ..Default::default() };
+    assert_eq!(format!("{config:?}"), format!("{usual:?}"));
+    assert_eq!(machine.roles.proxy().unwrap(), kube_netproxy::Config::default());
+}
+
+#[test]
+fn the_kubelet_gets_labels_taints_and_fields() {
+    let config = kubelet(|machine| {
+        machine.roles.node_label = vec!["a=b".into(), "node.kubernetes.io/c".into()];
+        (machine.roles.node_taint, machine.roles.kubelet_arg) =
+            (vec!["d=e:NoSchedule".into()], vec!["--max-pods=7".into()]);
+        machine.cluster.system_reserved.insert("cpu".into(), "1".into());
+    })
+    .unwrap();
+    assert_eq!(
+        (config.eviction_hard, config.image_gc_high_percent),
+        (kube_node::EvictionHard::default(), 85)
+    );
+    assert_eq!((config.node_name.as_str(), config.max_pods, config.reserved.cpu_millis), ("one", 7, 1000));
+    assert_eq!(json!(config.labels), json!({"a": "b", "node.kubernetes.io/c": ""}));
+    assert_eq!(json!(config.taints), json!([{"key": "d", "value": "e", "effect": "NoSchedule"}]));
+}
+
+#[test]
+fn what_cannot_be_honoured_is_refused() {
+    let cases: [(Change, &str); 12] = [
+        (|machine| machine.roles.node_label.push("node-role.kubernetes.io/worker=".into()), "kubectl label"),
+        (|machine| machine.roles.node_label.push("a=b!".into()), "valid label"),
+        (|machine| machine.roles.node_taint.push("a=b".into()), "NoSchedule"),
+        (|machine| machine.roles.kube_apiserver_arg.push("--oidc-isuer-url=x".into()), "\"oidc-issuer-url\""),
+        (|machine| machine.roles.kube_apiserver_arg.push("--secure-port=1".into()), "takes no flag"),
+        (|machine| machine.roles.kube_apiserver_arg.push("--event-ttl=long".into()), "invalid value 'long'"),
+        (
+            |machine| machine.roles.kube_controller_manager_arg.push("--cluster-cidr=10.0.0.0/8".into()),
+            "itself",
+        ),
+        (|machine| machine.roles.kube_scheduler_arg.push("--kubeconfig=/k".into()), "itself"),
+        (|machine| machine.roles.kubelet_arg.push("--port=1".into()), "port"),
+        (|machine| machine.roles.kubelet_arg.push("--cpu-manager-policy=static".into()), "cpuManagerPolicy"),
+        (
+            |machine| {
+                (machine.control_plane.static_pods, machine.backends) =
+                    (true, Backends::default().cluster(|builder| builder))
+            },
+            "static pods",
+        ),
+        (
+            |machine| {
+                (machine.control_plane.store, machine.backends) =
+                    (Store::Memory, Backends::default().store(|_| async { Err("unused".into()) }))
+            },
+            "store of its own",
+        ),
+    ];
+    for (change, expected) in cases {
+        let error = kubelet(change).expect_err(expected);
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn maintenance_settings_match_their_snapshot_and_are_remembered() {
+    let (dir, snapshot) = (tempfile::tempdir().unwrap(), include_str!("../../snapshots/maintenance.json"));
+    std::fs::write(dir.path().join("maintenance.json"), snapshot).unwrap();
+    assert_eq!(
+        json!(MaintenanceConfig::stored(dir.path()).unwrap()),
+        snapshot.parse::<serde_json::Value>().unwrap()
+    );
+    let typed = MaintenanceConfig { backup_retention: Some(3), ..MaintenanceConfig::default() };
+    let merged = typed.or_stored(dir.path()).unwrap();
+    assert_eq!((merged.sans().0, merged.schedule().retention), (vec!["api.test"], 3));
+}

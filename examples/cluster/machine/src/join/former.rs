@@ -1,0 +1,60 @@
+//! The settings of a machine that had joined a cluster, and on which a backup was restored.
+//!
+//! It is the cluster's only control plane node from then on, but its systemd unit still runs `cluster join` without flags.
+
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::json_file;
+use serde::{Deserialize, Serialize};
+
+use super::Joined;
+use crate::{ControlPlaneConfig, MachineConfig, NodeConfig, RoleConfig};
+
+pub(crate) const FORMER_JOIN_FILE: &str = "former-join.json";
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Former {
+    node: NodeConfig,
+    roles: RoleConfig,
+    secure_port: u16,
+    authorization_modes: Vec<String>,
+}
+
+pub(super) fn was_restored(dir: &Path) -> bool {
+    dir.join(FORMER_JOIN_FILE).exists()
+}
+
+/// Saves the settings of a joined machine, before a restore removes its `joined.json` and its membership.
+pub(crate) fn keep_settings(stored: &MachineConfig) -> Result<(), Failure> {
+    if Joined::read(&stored.data_dir)?.is_none() {
+        return Ok(());
+    }
+    let (node, roles, secure_port) =
+        (stored.node.clone(), stored.roles.clone(), stored.control_plane.secure_port);
+    let authorization_modes =
+        stored.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
+    json_file::write(
+        &stored.data_dir.join(FORMER_JOIN_FILE),
+        &Former { node, roles, secure_port, authorization_modes },
+    )
+}
+
+/// Fills in the saved settings wherever `machine` has the default.
+pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<MachineConfig, Failure> {
+    let Some(former) = json_file::read::<Former>(&machine.data_dir.join(FORMER_JOIN_FILE))? else {
+        return Ok(machine);
+    };
+    (machine.node, machine.roles) = (machine.node.or(former.node), machine.roles.or(former.roles));
+    machine.maintenance = machine.maintenance.or_stored(&machine.data_dir)?;
+    let (config, defaults) = (&mut machine.control_plane, ControlPlaneConfig::default());
+    if config.secure_port == defaults.secure_port {
+        config.secure_port = former.secure_port;
+    }
+    if config.authorization_modes == defaults.authorization_modes {
+        config.authorization_modes =
+            former.authorization_modes.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
+    }
+    Ok(machine)
+}

@@ -1,0 +1,167 @@
+//! The machine's node. Control plane nodes and workers get the same one, and differ only in what [`NodeRole`] says.
+
+mod runtime;
+pub(crate) mod simulated;
+
+use std::net::IpAddr;
+
+use futures::future::BoxFuture;
+use kube_api::pki::Pki;
+use kube_api::serve::tls_config_with;
+use kube_cluster_compose::{Assembly, Failure, Node, RunningNode, volumes};
+use kube_cluster_programs::node_role::{anywhere, bind};
+use kube_cluster_programs::pod_validation;
+use kube_cluster_programs::progress::Progress;
+use kube_node::Files;
+use kube_node::identity::{IdentityConfig, ServingIdentity};
+
+use crate::readiness::{is_ready_in_time, until};
+use crate::{MachineConfig, Runtime, dns, host_setup, in_process, mesh, pki, pod_network, proxy, storage};
+
+pub(crate) use runtime::{NodeRuntime, open_runtime};
+
+pub(crate) enum NodeRole<'a> {
+    /// The control plane is this process, and the node shows it as pods.
+    InProcess(&'a Pki),
+    /// The node runs the control plane; the future resolves when that answers.
+    StaticPods(&'a Pki, BoxFuture<'static, ()>),
+    /// The node requests its serving certificate from the cluster that has this CA.
+    Worker { identity: IdentityConfig, ca_pem: &'a str },
+}
+
+/// Starts a node whose API server does not depend on it, and prints each component when it is ready.
+pub(crate) async fn start_and_wait(
+    machine: &MachineConfig,
+    assembly: &Assembly,
+    role: NodeRole<'_>,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let runtime = open_runtime(machine, assembly.supervisor(), progress).await?;
+    let node = start(machine, assembly, runtime, role, progress).await?;
+    wait_for_network(machine, &node, progress).await?;
+    let state = pod_network::until_up(machine, node.ready).await?;
+    progress.ready("kubelet", &format!("node {} {state}", machine.node_name()));
+    Ok(())
+}
+
+pub(crate) async fn start(
+    machine: &MachineConfig,
+    assembly: &Assembly,
+    NodeRuntime { mut runtime, policies }: NodeRuntime,
+    role: NodeRole<'_>,
+    progress: &Progress,
+) -> Result<RunningNode, Failure> {
+    let shows_roles = matches!(role, NodeRole::InProcess(_));
+    if shows_roles {
+        runtime = in_process::host(runtime, machine);
+    }
+    let node = Node::with_config(runtime, kubelet_config(machine, &role)?);
+    let node =
+        policies.into_iter().fold(proxy::add(node, machine, assembly.supervisor())?, Node::network_policies);
+    let (node, other_nodes) = mesh::add(node, machine, assembly)?;
+    let node = dns::add(node, machine, other_nodes, progress).await?;
+    let own = machine.clone();
+    let mut node = listen(node, machine, assembly, &role).await?.configure_agent(move |agent| {
+        let agent = host_setup::with_graceful_shutdown(agent.with_local_volumes(storage::local(&own)), &own);
+        if shows_roles { in_process::show(agent, &own) } else { Ok(agent) }
+    });
+    if let NodeRole::StaticPods(_, api_ready) = role {
+        node = node.hosts_api_server(api_ready);
+    }
+    Ok(assembly.start_node(machine.backends.node.apply(node))?)
+}
+
+pub(crate) async fn wait_for_network(
+    machine: &MachineConfig,
+    node: &RunningNode,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    for (name, ready) in node.network.clone() {
+        // These two only read built-in kinds. The others need roles, which admission may hold up.
+        let (detail, is_required) = match name {
+            "kube-proxy" => (proxy::mode().to_owned(), true),
+            "pod network" => (format!("routes to other machines: {}", machine.cluster.pod_network), true),
+            "cluster DNS" => (
+                dns::address(machine).map(|ip| format!("{ip}, for cluster.local")).unwrap_or_default(),
+                false,
+            ),
+            _ => ("nftables".to_owned(), false),
+        };
+        let is_ready = if is_required {
+            until(ready).await.map(|()| true)
+        } else {
+            is_ready_in_time(name, until(ready)).await
+        };
+        if is_ready? {
+            progress.ready(name, &detail);
+        }
+    }
+    Ok(())
+}
+
+fn kubelet_config(machine: &MachineConfig, role: &NodeRole<'_>) -> Result<kube_node::Config, Failure> {
+    let mut config = base_config(machine, machine.node_name(), machine.node_ips());
+    config.credential_providers = machine.node.images.credential_providers()?;
+    match (role, &machine.inherited) {
+        (NodeRole::Worker { .. }, Some(cluster)) => {
+            config.labels.extend(volumes::worker_labels());
+            (config.cluster_dns, config.cluster_domain) = (cluster.dns.clone(), cluster.domain.clone());
+        }
+        _ => {
+            config.labels.extend([volume_label()]);
+            config.cluster_dns = dns::address(machine).into_iter().collect();
+        }
+    }
+    std::fs::create_dir_all(machine.manifests())?;
+    config.static_pod_path = Some(machine.manifests());
+    host_setup::configure(&mut config, machine)?;
+    if machine.runtime() == Runtime::Fake {
+        config.files = Files::Skip;
+    }
+    Ok(config)
+}
+
+fn base_config(machine: &MachineConfig, node_name: String, node_ips: Vec<IpAddr>) -> kube_node::Config {
+    kube_node::Config {
+        node_name,
+        root_dir: machine.data_dir.join("kubelet"),
+        log_dir: machine.data_dir.join("logs"),
+        node_ips,
+        reports_server_version: true,
+        static_pod_validator: Some(pod_validation::validate),
+        ..kube_node::Config::default()
+    }
+}
+
+/// Marks a node on which local volumes are provisioned.
+fn volume_label() -> (String, String) {
+    (volumes::FOLDERS.0.to_owned(), volumes::FOLDERS.1.to_owned())
+}
+
+/// Serves the kubelet's API, with a certificate that is renewed while it runs.
+async fn listen(
+    node: Node,
+    machine: &MachineConfig,
+    assembly: &Assembly,
+    role: &NodeRole<'_>,
+) -> Result<Node, Failure> {
+    if machine.kubelet_port() == 0 {
+        return Ok(node);
+    }
+    let tls = match role {
+        NodeRole::InProcess(pki) | NodeRole::StaticPods(pki, _) => tls_config_with(
+            pki::kubelet_serving(pki, &machine.node_name(), &machine.node_ips())?,
+            pki.ca_pem(),
+        )?,
+        NodeRole::Worker { identity, ca_pem } => {
+            let (serving, supervisor) = (ServingIdentity::open(identity)?, assembly.supervisor());
+            let tls = tls_config_with(serving.resolver(), ca_pem)?;
+            supervisor.spawn_infallible(
+                "serving certificate",
+                serving.run(assembly.admin(), supervisor.shutdown()),
+            );
+            tls
+        }
+    };
+    Ok(node.listen(bind(anywhere(machine.kubelet_port())).await?, tls))
+}

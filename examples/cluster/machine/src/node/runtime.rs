@@ -1,0 +1,72 @@
+//! Opens the node's container runtime.
+
+use std::sync::Arc;
+
+use kube_cluster_compose::{Failure, NetworkPolicies, Supervisor};
+use kube_cluster_programs::demo_image;
+use kube_cluster_programs::node_role::open_cri;
+use kube_cluster_programs::progress::Progress;
+use kube_netproxy::Nftables;
+use kube_node::Clock;
+use kube_node::runtime::fake::FakeRuntime;
+use kube_node::seam::{Runtime as Seam, SandboxFilter};
+
+use crate::{MachineConfig, Part, Runtime, host_setup, pod_network};
+
+pub(crate) struct NodeRuntime {
+    pub(crate) runtime: Arc<dyn Seam>,
+    /// New pods of the runtime wait for these.
+    pub(super) policies: Option<NetworkPolicies>,
+}
+
+pub(crate) async fn open_runtime(
+    machine: &MachineConfig,
+    supervisor: &Supervisor,
+    progress: &mut Progress,
+) -> Result<NodeRuntime, Failure> {
+    let is_enforced = host_setup::runs_pods(machine) && machine.cluster.has(Part::NetworkPolicy);
+    let dataplane = is_enforced.then(|| Nftables::new(kube_netproxy::Config::default())).transpose()?;
+    let policies = dataplane.map(|dataplane| NetworkPolicies::new(Arc::new(dataplane)));
+    let runtime = open_built_in(machine, policies.as_ref(), supervisor, progress).await?;
+    Ok(NodeRuntime { runtime: machine.backends.runtime.apply(runtime), policies })
+}
+
+async fn open_built_in(
+    machine: &MachineConfig,
+    policies: Option<&NetworkPolicies>,
+    supervisor: &Supervisor,
+    progress: &mut Progress,
+) -> Result<Arc<dyn Seam>, Failure> {
+    Ok(match machine.runtime() {
+        Runtime::Embedded => {
+            let network = pod_network::embedded(machine, policies).await?;
+            let (runtime, images) = machine.node.images.open_embedded(&machine.data_dir, network).await?;
+            supervisor.spawn_until_shutdown("images", images);
+            if machine.control_plane.static_pods {
+                demo_image::build_roles(runtime.image_store()).await?;
+            }
+            let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
+            progress.ready("containers", &format!("embedded runtime, {adopted} pods adopted"));
+            Arc::new(runtime)
+        }
+        Runtime::Fake => {
+            progress.ready("containers", "simulated");
+            Arc::new(FakeRuntime::new(Clock::system(), Vec::new()))
+        }
+        Runtime::Cri(socket) => {
+            let runtime = open_cri(&socket, machine.cgroup_driver()).await?;
+            let runtime = pod_network::beside_cri(machine, runtime, policies, supervisor)?;
+            supervisor
+                .spawn_until_shutdown("images", machine.node.images.beside_cri(&machine.data_dir, &runtime)?);
+            let info = runtime.info().await?;
+            progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));
+            if machine.has_built_in_network() {
+                progress.ready("pod network", "built in, as the runtime's CNI plugin");
+            } else if !info.network_ready {
+                progress
+                    .say(&format!("  it has no pod network yet, for which the node waits: {}", info.message));
+            }
+            Arc::new(runtime)
+        }
+    })
+}

@@ -1,0 +1,43 @@
+//! The simulated nodes of `--nodes`.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use kube_cluster_compose::{Cluster, Failure, Node};
+use kube_cluster_programs::progress::Progress;
+use kube_node::runtime::fake::FakeRuntime;
+use kube_node::{Clock, Files};
+use tokio::sync::watch;
+
+use super::{base_config, volume_label};
+use crate::MachineConfig;
+use crate::readiness::{is_ready_in_time, until};
+
+pub(crate) async fn start(
+    machine: &MachineConfig,
+    cluster: Cluster,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let (count, supervisor) =
+        (machine.control_plane.simulated_nodes, cluster.assembly().supervisor().clone());
+    if count == 0 {
+        return Ok(());
+    }
+    let (machine, (all_ready, ready)) = (machine.clone(), watch::channel(false));
+    let adding = supervisor.shutdown().run_until_cancelled_owned(async move {
+        for n in 0..count {
+            let mut config = base_config(&machine, format!("fake-{n}"), vec![IpAddr::from([192, 0, 2, 1])]);
+            (config.files, config.seed, config.labels) = (Files::Skip, n as u64 + 1, [volume_label()].into());
+            cluster
+                .add_node(Node::with_config(Arc::new(FakeRuntime::new(Clock::system(), Vec::new())), config))
+                .await?;
+        }
+        all_ready.send_replace(true);
+        Ok::<_, Failure>(())
+    });
+    supervisor.spawn("simulated nodes", async move { adding.await.unwrap_or(Ok(())) });
+    if is_ready_in_time("the set of simulated nodes", until(ready)).await? {
+        progress.ready("fake nodes", &format!("{count} simulated nodes are Ready"));
+    }
+    Ok(())
+}

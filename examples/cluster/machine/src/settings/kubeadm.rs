@@ -1,0 +1,52 @@
+//! What is published only for people and `kubeadm`. Pure.
+
+use serde_json::{Value, json};
+
+use crate::{MachineConfig, Store, ranges};
+
+/// What `ClusterConfiguration` says beside that which every node has to know.
+pub(super) fn local_paths(machine: &MachineConfig) -> Value {
+    let dir = |name: &str| machine.data_dir.join(name);
+    let mut shown = json!({"certificatesDir": dir("pki")});
+    shown["etcd"] = match &machine.control_plane.store {
+        _ if machine.backends.has_store() => return shown,
+        Store::Memory => return shown,
+        Store::Etcd(urls) => json!({"external": {"endpoints": urls}}),
+        Store::RocksDb => json!({"local": {"dataDir": dir("rocksdb")}}),
+        Store::Embedded => json!({"local": {"dataDir": dir("store")}}),
+    };
+    shown
+}
+
+/// The `KubeProxyConfiguration` that all nodes share.
+pub(crate) fn proxy_configuration(machine: &MachineConfig) -> String {
+    let settings = json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
+        "clusterCIDR": ranges::comma_separated(&machine.cluster_cidrs()), "mode": crate::proxy::mode()});
+    serde_saphyr::to_string(&settings).unwrap_or_else(|_| settings.to_string())
+}
+
+/// The ConfigMap `kube-proxy`, which nobody reads but people and `kubeadm`.
+pub(super) fn proxy(machine: &MachineConfig) -> Value {
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-proxy", "namespace": "kube-system"},
+        "data": {"config.conf": proxy_configuration(machine)}})
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn what_is_shown_is_what_the_flags_say() {
+        let machine = MachineConfig::example(|machine| {
+            (machine.data_dir, machine.control_plane.store) =
+                ("/d".into(), Store::Etcd(vec!["http://a:1".into()]))
+        });
+        let etcd = json!({"external": {"endpoints": ["http://a:1"]}});
+        assert_eq!(local_paths(&machine), json!({"certificatesDir": "/d/pki", "etcd": etcd}));
+        let map = proxy(&machine);
+        let text = map["data"]["config.conf"].as_str().expect("a document");
+        let read = kube_netproxy::Settings::from_yaml(text).expect("settings");
+        assert_eq!(read.proxy.cluster_cidrs, [machine.ranges.pods]);
+    }
+}

@@ -1,0 +1,287 @@
+//! What every node of a cluster has to know, as kubeadm writes it down: the ConfigMaps `kubeadm-config` and `kubelet-config`.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::Client;
+use kube::api::DynamicObject;
+use kube_cluster_compose::{Failure, objects};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::ownership::{FIRST_MACHINE, Owners};
+use super::{ClusterSettings, Part, kubelet};
+use crate::ranges::AddressRanges;
+use crate::{MachineConfig, dns, ranges};
+
+pub(super) const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
+pub(super) const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
+/// On the first of them, since kubeadm knows nothing of this.
+const BALANCERS: &str = "cluster.local/load-balancer-cidr";
+const POD_NETWORK: &str = "cluster.local/pod-network";
+const FEATURES: &str = "cluster.local/features";
+const INGRESS_PORTS: &str = "cluster.local/ingress-ports";
+
+const OWNERS: &str = "cluster.local/setting-owners";
+
+/// The ranges, DNS and cluster-wide settings, in the format that machines also save.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PublishedSettings {
+    pub(crate) cluster_cidr: IpNet,
+    pub(crate) service_cidr: IpNet,
+    /// Those of a dual-stack cluster's secondary IP family.
+    pub(crate) second_cluster_cidr: Option<IpNet>,
+    pub(crate) second_service_cidr: Option<IpNet>,
+    pub(crate) load_balancer_cidr: Option<IpNet>,
+    pub(crate) dns: Vec<IpAddr>,
+    pub(crate) domain: String,
+    /// How nodes reach each other's pods, which they have to agree on.
+    pub(crate) pod_network: Option<String>,
+    /// The fields of the `KubeletConfiguration` that are the same on all nodes.
+    #[serde(default)]
+    pub(crate) kubelet: Map<String, Value>,
+    #[serde(default)]
+    features: Features,
+    /// For HTTP and HTTPS.
+    pub(crate) ingress_ports: Option<[u16; 2]>,
+    #[serde(default, skip_serializing_if = "Owners::is_empty")]
+    pub(crate) owners: Owners,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Features {
+    disable: Vec<Part>,
+    ingress_class: Vec<String>,
+    virtual_ip: Option<IpAddr>,
+    load_balancer_range: Option<(IpAddr, IpAddr)>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    gateway_api: bool,
+}
+
+impl PublishedSettings {
+    /// A machine's ranges and DNS with these settings.
+    pub(crate) fn new(machine: &MachineConfig, settings: ClusterSettings, owners: Owners) -> Self {
+        let (kubelet, inherited) = (settings.kubelet_fields(), machine.inherited.as_ref());
+        let ClusterSettings {
+            disable,
+            ingress_class,
+            ingress_http_port,
+            ingress_https_port,
+            gateway_api,
+            virtual_ip,
+            load_balancer_range,
+            pod_network,
+            eviction_hard: _,
+            image_gc_high_threshold: _,
+            shutdown_grace_period: _,
+            system_reserved: _,
+        } = settings;
+        Self {
+            cluster_cidr: machine.ranges.pods,
+            service_cidr: machine.ranges.services,
+            second_cluster_cidr: machine.ranges.second_pods,
+            second_service_cidr: machine.ranges.second_services,
+            load_balancer_cidr: Some(machine.ranges.load_balancers),
+            dns: inherited
+                .map_or_else(|| dns::address(machine).into_iter().collect(), |cluster| cluster.dns.clone()),
+            domain: inherited.map_or("cluster.local", |cluster| &cluster.domain).to_owned(),
+            pod_network: Some(pod_network.to_string()),
+            kubelet,
+            features: Features { disable, ingress_class, virtual_ip, load_balancer_range, gateway_api },
+            ingress_ports: Some([ingress_http_port, ingress_https_port]),
+            owners,
+        }
+    }
+
+    pub(crate) fn settings(&self) -> ClusterSettings {
+        let Features { disable, ingress_class, virtual_ip, load_balancer_range, gateway_api } =
+            self.features.clone();
+        let mut settings = ClusterSettings {
+            disable,
+            ingress_class,
+            gateway_api,
+            virtual_ip,
+            load_balancer_range,
+            ..Default::default()
+        };
+        if let Some(ports) = self.ingress_ports {
+            [settings.ingress_http_port, settings.ingress_https_port] = ports;
+        }
+        settings.pod_network =
+            self.pod_network.as_ref().and_then(|mode| mode.parse().ok()).unwrap_or_default();
+        settings.read_kubelet_fields(&self.kubelet);
+        settings
+    }
+
+    pub(crate) fn ranges(&self) -> AddressRanges {
+        AddressRanges {
+            services: self.service_cidr,
+            pods: self.cluster_cidr,
+            load_balancers: self.load_balancer_cidr.unwrap_or(self.service_cidr),
+            second_services: self.second_service_cidr,
+            second_pods: self.second_cluster_cidr,
+        }
+    }
+
+    /// The two ConfigMaps; `first` has further fields of the `ClusterConfiguration`.
+    pub(crate) fn objects(&self, server: &str, first: &Value) -> [Value; 2] {
+        let both =
+            |first, second| ranges::comma_separated(&Vec::from_iter([first].into_iter().chain(second)));
+        let networking = json!({"dnsDomain": self.domain, "podSubnet": both(self.cluster_cidr, self.second_cluster_cidr),
+            "serviceSubnet": both(self.service_cidr, self.second_service_cidr)});
+        let endpoint = server.trim_start_matches("https://");
+        let mut cluster = json!({"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "clusterName": "kubernetes",
+            "controlPlaneEndpoint": endpoint, "networking": networking});
+        for (key, value) in first.as_object().into_iter().flatten() {
+            cluster[key] = value.clone();
+        }
+        // The agents' serving certificates have to be of the cluster's authority: others are not believed.
+        let mut kubelet = json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
+            "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": true},
+                "x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"}},
+            "authorization": {"mode": "Webhook"}, "clusterDNS": self.dns, "clusterDomain": self.domain,
+            "rotateCertificates": true, "serverTLSBootstrap": true, "staticPodPath": "/etc/kubernetes/manifests"});
+        self.kubelet.iter().for_each(|(field, value)| kubelet[field] = value.clone());
+        let map = |(name, key): (&str, &str), content: &Value| {
+            let text = serde_saphyr::to_string(content).unwrap_or_else(|_| content.to_string());
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "kube-system"},
+                "data": {key: text}})
+        };
+        let mut first = map(CLUSTER, &cluster);
+        let own = [
+            (BALANCERS, self.load_balancer_cidr.map(|range| range.to_string())),
+            (OWNERS, Some(json!(self.owners).to_string())),
+            (POD_NETWORK, self.pod_network.clone()),
+            (FEATURES, Some(json!(self.features).to_string())),
+            (INGRESS_PORTS, self.ingress_ports.map(|ports| json!(ports).to_string())),
+        ];
+        for (key, value) in own.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+            first["metadata"]["annotations"][key] = value.into();
+        }
+        [first, map(KUBELET, &kubelet)]
+    }
+
+    pub(crate) async fn fetch(client: &Client) -> Result<Self, Failure> {
+        let maps = objects::namespaced::<ConfigMap>(client, "kube-system");
+        Self::read(&maps.get(CLUSTER.0).await?, &maps.get(KUBELET.0).await?)
+    }
+
+    pub(super) fn read(cluster: &DynamicObject, kubelet: &DynamicObject) -> Result<Self, Failure> {
+        let content = |map: &DynamicObject, (name, key): (&str, &str)| {
+            let text = map.data["data"][key].as_str().unwrap_or_default();
+            kube_api_compat::yaml::from_str::<Value>(text)
+                .map_err(|error| format!("kube-system/{name}: {error}"))
+        };
+        let (said, agent) = (content(cluster, CLUSTER)?, content(kubelet, KUBELET)?);
+        // A cluster with two families names two.
+        let nth = |name: &str, n| {
+            said["networking"][name].as_str()?.split(',').nth(n)?.trim().parse::<IpNet>().ok()
+        };
+        let range =
+            |name: &str| nth(name, 0).ok_or_else(|| format!("kube-system/{} names no {name}", CLUSTER.0));
+        let annotation = |key: &str| cluster.metadata.annotations.as_ref()?.get(key);
+        let dns = agent["clusterDNS"].as_array().into_iter().flatten();
+        let published = Self {
+            cluster_cidr: range("podSubnet")?,
+            service_cidr: range("serviceSubnet")?,
+            second_cluster_cidr: nth("podSubnet", 1),
+            second_service_cidr: nth("serviceSubnet", 1),
+            load_balancer_cidr: annotation(BALANCERS).and_then(|range| range.parse().ok()),
+            dns: dns.filter_map(|ip| ip.as_str()?.parse().ok()).collect(),
+            domain: agent["clusterDomain"].as_str().unwrap_or("cluster.local").to_owned(),
+            pod_network: annotation(POD_NETWORK).cloned(),
+            kubelet: kubelet::FIELDS
+                .into_iter()
+                .filter_map(|name| Some((name.to_owned(), agent.get(name)?.clone())))
+                .collect(),
+            features: annotation(FEATURES)
+                .map(|text| serde_json::from_str(text))
+                .transpose()?
+                .unwrap_or_default(),
+            ingress_ports: annotation(INGRESS_PORTS).and_then(|text| serde_json::from_str(text).ok()),
+            owners: annotation(OWNERS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
+        };
+        Ok(published.with_first_machine_as_owner(said["controlPlaneEndpoint"].as_str().unwrap_or_default()))
+    }
+
+    /// Earlier releases recorded no owners: all settings were those of the machine at `endpoint`.
+    fn with_first_machine_as_owner(mut self, endpoint: &str) -> Self {
+        if self.owners.is_empty() {
+            let statement = self.settings().statement(&BTreeSet::new());
+            self.owners.insert(format!("{FIRST_MACHINE}{endpoint}"), statement);
+        }
+        self
+    }
+
+    #[cfg(test)]
+    pub(crate) fn example() -> Self {
+        Self {
+            cluster_cidr: "10.244.0.0/16".parse().unwrap(),
+            service_cidr: "10.96.0.0/12".parse().unwrap(),
+            second_cluster_cidr: "fd00:10:244::/56".parse().ok(),
+            second_service_cidr: "fd00:10:96::/112".parse().ok(),
+            load_balancer_cidr: Some("10.112.0.0/24".parse().unwrap()),
+            dns: vec!["10.96.0.10".parse().unwrap()],
+            domain: "cluster.local".into(),
+            pod_network: Some("vxlan".into()),
+            kubelet: Map::from_iter([("shutdownGracePeriod".into(), "30s".into())]),
+            features: Features { virtual_ip: "192.0.2.100".parse().ok(), ..Features::default() },
+            ingress_ports: Some([80, 0]),
+            owners: [("one".to_owned(), Default::default())].into(),
+        }
+    }
+}
+
+/// The ranges of Services, pods and load balancers that the ConfigMap `kubeadm-config` names, and the first two of a secondary IP family.
+pub(crate) fn published_ranges(map: Value) -> ([Option<IpNet>; 3], [Option<IpNet>; 2]) {
+    let object = |value| serde_json::from_value(value).ok();
+    let no_kubelet = object(json!({"data": {KUBELET.1: "{}"}}));
+    let settings = object(map)
+        .zip(no_kubelet)
+        .and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok());
+    settings
+        .map(|read| {
+            (
+                [Some(read.service_cidr), Some(read.cluster_cidr), read.load_balancer_cidr],
+                [read.second_service_cidr, read.second_cluster_cidr],
+            )
+        })
+        .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn object(value: Value) -> DynamicObject {
+        serde_json::from_value(value).unwrap()
+    }
+
+    #[test]
+    fn a_node_reads_what_the_cluster_has_written() {
+        let written = PublishedSettings::example();
+        let [cluster, kubelet] =
+            written.objects("https://192.0.2.1:6443", &json!({"certificatesDir": "/d"})).map(object);
+        assert_eq!(PublishedSettings::read(&cluster, &kubelet).unwrap(), written);
+    }
+
+    #[test]
+    fn kubeadms_own_are_read_too() {
+        let cluster = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nnetworking:\n  dnsDomain: cluster.local\n  \
+            podSubnet: 10.1.0.0/16,fd00::/64\n  serviceSubnet: 10.2.0.0/16\n";
+        let kubelet = "kind: KubeletConfiguration\nclusterDNS:\n- 10.2.0.10\nclusterDomain: example.org\n";
+        let cluster = object(json!({"data": {"ClusterConfiguration": cluster}}));
+        let kubelet = object(json!({"data": {"kubelet": kubelet}}));
+        let read = PublishedSettings::read(&cluster, &kubelet).unwrap();
+        assert_eq!(
+            (read.cluster_cidr.to_string(), read.domain.as_str()),
+            ("10.1.0.0/16".into(), "example.org")
+        );
+        let error = PublishedSettings::read(&object(json!({})), &kubelet).unwrap_err().to_string();
+        assert!(error.contains("kubeadm-config"), "{error}");
+    }
+}

@@ -1,0 +1,253 @@
+//! Reads the cluster-wide settings at a start, writes them, and follows them.
+
+use std::path::Path;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
+use kube::Client;
+use kube::api::DynamicObject;
+use kube_cluster_compose::{Assembly, Failure, objects};
+use kube_cluster_programs::json_file;
+use tokio::time::{sleep, timeout};
+
+use super::ownership::{FIRST_MACHINE, Note, merge};
+use super::published::{CLUSTER, KUBELET};
+use super::{PublishedSettings, Statement, kubeadm};
+use crate::lifecycle::Restart;
+use crate::maintenance::store::peek;
+use crate::{MachineConfig, Store};
+
+/// A control plane node's copy, for the time before its API server answers.
+pub(crate) const CACHE_FILE: &str = "settings.json";
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Between the restarts of two control plane nodes, whose API servers a change may replace.
+const STAGGER: Duration = Duration::from_secs(15);
+
+pub(crate) fn cached(dir: &Path) -> Result<Option<PublishedSettings>, Failure> {
+    json_file::read(&dir.join(CACHE_FILE))
+}
+
+/// Gives a control plane node the settings in force: the stored ones, merged with those that it states. `store` is `None` with static pods.
+pub(crate) async fn resolve(
+    machine: &mut MachineConfig,
+    store: Option<&dyn kube_store::Store>,
+) -> Result<(), Failure> {
+    machine.statement = Some(statement(machine));
+    let in_store = match store {
+        Some(store) => read_store(store).await?,
+        None => None,
+    };
+    let cache = cached(&machine.data_dir)?.filter(|_| machine.control_plane.store != Store::Memory);
+    let (desired, notes) = desired(machine, in_store.or(cache).or(machine.inherited.clone()));
+    notes
+        .iter()
+        .filter(|note| matches!(note, Note::Overridden { .. }))
+        .for_each(|note| tracing::warn!("{note}"));
+    (machine.cluster, machine.ranges) = (desired.settings(), desired.ranges());
+    Ok(())
+}
+
+/// Refuses a worker that states a setting which the cluster does not have.
+pub(crate) fn check_worker(stated: &MachineConfig, cluster: &PublishedSettings) -> Result<(), String> {
+    let values = cluster.settings().values();
+    let differing = statement(stated).into_iter().find(|(name, value)| values.get(name) != Some(value));
+    differing.map_or(Ok(()), |(name, _)| {
+        Err(format!(
+            "--{name} is for the whole cluster, and this machine is a worker: set it on a control plane node"
+        ))
+    })
+}
+
+fn statement(machine: &MachineConfig) -> Statement {
+    machine.statement.clone().unwrap_or_else(|| machine.cluster.statement(&machine.explicit))
+}
+
+async fn read_store(store: &dyn kube_store::Store) -> Result<Option<PublishedSettings>, Failure> {
+    let read = async |name| {
+        let map = peek(store, &format!("core/configmaps/kube-system/{name}")).await?;
+        Ok::<_, Failure>(serde_json::from_value::<DynamicObject>(map).ok())
+    };
+    let maps = read(CLUSTER.0).await?.zip(read(KUBELET.0).await?);
+    Ok(maps.and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok()))
+}
+
+/// What the cluster should store, given what it has. Only a machine that has not joined decides the ranges.
+fn desired(machine: &MachineConfig, stored: Option<PublishedSettings>) -> (PublishedSettings, Vec<Note>) {
+    let (node, mut machine) = (machine.node_name(), machine.clone());
+    let settings = stored.as_ref().map(PublishedSettings::settings).unwrap_or_default();
+    let mut owners = stored.as_ref().map(|stored| stored.owners.clone()).unwrap_or_default();
+    if machine.inherited.is_some() {
+        machine.ranges = stored.as_ref().map_or(machine.ranges, PublishedSettings::ranges);
+    } else if let Some(own) =
+        owners.remove(&format!("{FIRST_MACHINE}{}", machine.server().trim_start_matches("https://")))
+    {
+        owners.entry(node.clone()).or_insert(own);
+    }
+    let merged = merge(&settings, &owners, &node, &statement(&machine));
+    (PublishedSettings::new(&machine, merged.settings, merged.owners), merged.notes)
+}
+
+/// Keeps this control plane node's statement stored.
+pub(crate) async fn publish(machine: &MachineConfig, assembly: &Assembly) {
+    let machine = machine.clone();
+    assembly.reconcile("the cluster's settings", move |admin| write(machine.clone(), admin)).await;
+}
+
+async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
+    let maps = objects::namespaced::<ConfigMap>(&admin, "kube-system");
+    let (cluster, kubelet) = (maps.get_opt(CLUSTER.0).await?, maps.get_opt(KUBELET.0).await?);
+    let stored = cluster
+        .as_ref()
+        .zip(kubelet.as_ref())
+        .and_then(|(cluster, kubelet)| PublishedSettings::read(cluster, kubelet).ok());
+    let base = match stored.clone() {
+        Some(stored) => without_deleted_owners(stored, &machine.node_name(), &admin).await?,
+        None => fallback(&machine)?,
+    };
+    let (desired, notes) = desired(&machine, Some(base));
+    let version = admin.apiserver_version().await?.git_version;
+    let has_version =
+        cluster.as_ref().is_some_and(|map| map.data["data"][CLUSTER.1].to_string().contains(&version));
+    if stored.as_ref() != Some(&desired) || !has_version {
+        let mut further = kubeadm::local_paths(&machine);
+        further["kubernetesVersion"] = version.into();
+        let [mut cluster_map, kubelet_map] = desired.objects(&machine.server(), &further);
+        if let Some(version) = cluster.and_then(|map| map.metadata.resource_version) {
+            cluster_map["metadata"]["resourceVersion"] = version.into();
+        }
+        // The owners are in the last one: until it is written, this machine's change counts as new, and is tried again.
+        for map in [kubeadm::proxy(&machine), kubelet_map, cluster_map] {
+            objects::apply(&maps, &map).await?;
+        }
+        notes.iter().for_each(log);
+    }
+    save(&machine, &desired)
+}
+
+/// The settings for a cluster whose ConfigMaps are missing: a new one, or one where they were deleted.
+fn fallback(machine: &MachineConfig) -> Result<PublishedSettings, Failure> {
+    let owners = cached(&machine.data_dir)?.map(|cache| cache.owners).unwrap_or_default();
+    Ok(PublishedSettings::new(machine, machine.cluster.clone(), owners))
+}
+
+/// The settings of a machine whose Node is deleted stay, without an owner.
+async fn without_deleted_owners(
+    mut stored: PublishedSettings,
+    own: &str,
+    admin: &Client,
+) -> Result<PublishedSettings, Failure> {
+    for owner in Vec::from_iter(
+        stored.owners.keys().filter(|owner| *owner != own && !owner.starts_with(FIRST_MACHINE)).cloned(),
+    ) {
+        if objects::all::<Node>(admin).get_metadata_opt(&owner).await?.is_none() {
+            stored.owners.remove(&owner);
+        }
+    }
+    Ok(stored)
+}
+
+fn log(note: &Note) {
+    match note {
+        Note::Reset { .. } => tracing::warn!("{note}"),
+        Note::Set { .. } | Note::Overridden { .. } => tracing::info!("{note}"),
+    }
+}
+
+fn save(machine: &MachineConfig, settings: &PublishedSettings) -> Result<(), Failure> {
+    match cached(&machine.data_dir)?.as_ref() == Some(settings) {
+        true => Ok(()),
+        false => json_file::write(&machine.data_dir.join(CACHE_FILE), settings),
+    }
+}
+
+/// The settings in force, if they are no longer those that the machine started with.
+async fn fetch_changed(machine: &MachineConfig, assembly: &Assembly) -> Option<PublishedSettings> {
+    let stored = timeout(REQUEST_TIMEOUT, PublishedSettings::fetch(&assembly.admin_without_retries()))
+        .await
+        .ok()?
+        .ok()?;
+    let now = if assembly.is_control_plane() { desired(machine, Some(stored)).0 } else { stored };
+    let is_same = now.settings() == machine.cluster && now.ranges() == machine.ranges;
+    (!is_same && machine.control_plane.store != Store::Memory).then_some(now)
+}
+
+fn restart(machine: &MachineConfig, assembly: &Assembly, now: &PublishedSettings) -> Failure {
+    let (before, after) = (machine.cluster.values(), now.settings().values());
+    let names =
+        after.iter().filter(|(name, value)| before.get(*name) != Some(value)).map(|(name, _)| name.as_str());
+    let names = Vec::from_iter(names.chain((now.ranges() != machine.ranges).then_some("ranges"))).join(", ");
+    let saved = if assembly.is_control_plane() { save(machine, now) } else { Ok(()) };
+    saved.err().unwrap_or_else(|| Restart::because(format!("the cluster's settings have changed: {names}")))
+}
+
+/// For a control plane node that has started from its copy, before it acts on that.
+pub(crate) async fn restart_if_changed(machine: &MachineConfig, assembly: &Assembly) -> Result<(), Failure> {
+    fetch_changed(machine, assembly).await.map_or(Ok(()), |now| Err(restart(machine, assembly, &now)))
+}
+
+/// Waits for a change, and returns a [`Restart`].
+pub(crate) async fn changed(machine: &MachineConfig, assembly: &Assembly) -> Failure {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let Some(now) = fetch_changed(machine, assembly).await else { continue };
+        let position = now.owners.keys().position(|owner| *owner == machine.node_name()).unwrap_or(0);
+        // At least for a moment, since the two ConfigMaps are not written at once.
+        sleep(STAGGER * u32::try_from(position).unwrap_or(0) + Duration::from_secs(1)).await;
+        if let Some(now) = fetch_changed(machine, assembly).await {
+            return restart(machine, assembly, &now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::Part;
+
+    /// The ConfigMaps of a release without owners, whose first machine at 192.0.2.1 had `--disable dns`.
+    fn legacy() -> PublishedSettings {
+        let first = MachineConfig::example(|machine| machine.cluster.disable = vec![Part::Dns]);
+        let settings = PublishedSettings::new(&first, first.cluster.clone(), Default::default());
+        let [mut cluster, kubelet] = settings.objects("https://192.0.2.1:6443", &json!({}));
+        cluster["metadata"]["annotations"].as_object_mut().unwrap().remove("cluster.local/setting-owners");
+        let object = |map: Value| serde_json::from_value(map).unwrap();
+        PublishedSettings::read(&object(cluster), &object(kubelet)).unwrap()
+    }
+
+    #[test]
+    fn only_the_first_machine_owns_the_settings_of_an_earlier_release() {
+        let machine = |host: u8, has_joined: bool| {
+            MachineConfig::example(|machine| {
+                (machine.node.name, machine.node.ip) =
+                    (Some(format!("node-{host}")), Some([192, 0, 2, host].into()));
+                machine.inherited = has_joined.then(legacy);
+            })
+        };
+        let (after_joined, _) = desired(&machine(2, true), Some(legacy()));
+        assert_eq!(after_joined.settings().disable, [Part::Dns]);
+        let (after_restore, _) = desired(&machine(2, false), Some(legacy()));
+        assert_eq!(after_restore.settings().disable, [Part::Dns]);
+        let (after_first, notes) = desired(&machine(1, false), Some(after_joined));
+        assert!(after_first.settings().disable.is_empty() && matches!(notes[..], [Note::Reset { .. }]));
+    }
+
+    #[test]
+    fn every_setting_survives_the_config_maps() {
+        let values = json!({"disable": ["dns"], "ingress-class": ["nginx"], "ingress-http-port": 0, "ingress-https-port": 8443,
+            "gateway-api": true, "virtual-ip": "192.0.2.9", "load-balancer-range": ["192.0.2.20", "192.0.2.29"], "pod-network": "vxlan",
+            "eviction-hard": {}, "image-gc-high-threshold": 100, "shutdown-grace-period": "2m", "system-reserved": {"cpu": "1"}});
+        let machine =
+            MachineConfig::example(|machine| machine.cluster = serde_json::from_value(values).unwrap());
+        assert_eq!(statement(&machine).len(), machine.cluster.values().len());
+        let (written, _) = desired(&machine, None);
+        let [cluster, kubelet] =
+            written.objects("https://a", &json!({})).map(|map| serde_json::from_value(map).unwrap());
+        let read = PublishedSettings::read(&cluster, &kubelet).unwrap();
+        assert_eq!((read.settings(), &read), (machine.cluster.clone(), &written));
+        assert_eq!(check_worker(&machine, &read), Ok(()));
+        assert!(check_worker(&machine, &legacy()).unwrap_err().contains("is for the whole cluster"));
+    }
+}

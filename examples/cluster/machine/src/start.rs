@@ -1,0 +1,106 @@
+//! The start of a machine that has a control plane, in the order in which its components need each other.
+
+use kube_cluster_compose::{Failure, Supervisor};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir::{StateDir, make_private};
+use tokio_util::sync::CancellationToken;
+
+use crate::control_plane::{self, ControlPlane};
+use crate::lifecycle::{self, Running};
+use crate::{
+    MachineConfig, addons, api_server_names, disabled, encryption, ha, host_setup, ingress, join,
+    maintenance, metrics, node_name, pki, ranges, self_check, settings, static_pods, store, summary,
+    virtual_ips,
+};
+
+/// Founds a cluster in the data directory, or resumes the one that is there, and runs it until `shutdown`. Containers outlive that.
+///
+/// # Errors
+/// If the configuration is wrong, a component does not start, or one fails later.
+pub async fn run(machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Failure> {
+    // Before the lock, which the joined node's process may hold.
+    join::refuse_joined(&machine.data_dir)?;
+    machine.validate()?;
+    let _lock = StateDir::open(&machine.data_dir)?;
+    let mut machine = join::with_former_settings(machine)?;
+    node_name::settle(&mut machine)?;
+    let mut machine = ha::with_membership(machine)?;
+    machine.maintenance.addons_dir.clone_from(&machine.control_plane.addons_dir);
+    maintenance::prepare(&machine).await?;
+    lifecycle::run(shutdown, async |supervisor, progress| start(machine, supervisor, progress).await).await
+}
+
+/// Writes the certificates and kubeconfigs that the roles need as separate processes.
+///
+/// # Errors
+/// If the data directory can't be written, or belongs to a machine that has joined a cluster.
+pub fn write_certificates(mut machine: MachineConfig) -> Result<(), Failure> {
+    join::refuse_joined(&machine.data_dir)?;
+    make_private(&machine.data_dir)?;
+    node_name::recall(&mut machine);
+    pki::write_all(&ranges::remembered(&machine)?.unwrap_or(machine))
+}
+
+async fn start(
+    machine: MachineConfig,
+    supervisor: &Supervisor,
+    progress: &mut Progress,
+) -> Result<Running, Failure> {
+    progress.say(&summary::greeting(&machine));
+    let store = match machine.control_plane.static_pods {
+        true => None,
+        false => {
+            static_pods::stop(&machine, &static_pods::ROLES).await?;
+            Some(store::open(&machine, progress).await?)
+        }
+    };
+    let (mut machine, is_first_start) =
+        ranges::settle(&machine, store.as_ref().map(|store| &*store.wrapped), progress).await?;
+    let control_plane = start_control_plane(&mut machine, store, supervisor, progress).await?;
+    let admin = control_plane.assembly.admin();
+    // The demo needs a node that takes it, and uses the built-in parts.
+    if is_first_start
+        && machine.control_plane.demo
+        && !machine.roles.has_taints()
+        && machine.cluster.disable.is_empty()
+    {
+        self_check::run(&machine, &admin, progress).await;
+    }
+    progress.say(&summary::summary(&machine, &admin).await?);
+    let stop_message = format!("stopping{}", summary::what_stays(&machine));
+    Ok(Running { machine, assembly: control_plane.assembly, stop_message })
+}
+
+/// Starts a control plane node, whether it founded the cluster or joined it. Without a `store`, the roles are static pods.
+pub(crate) async fn start_control_plane(
+    machine: &mut MachineConfig,
+    store: Option<store::Opened>,
+    supervisor: &Supervisor,
+    progress: &mut Progress,
+) -> Result<ControlPlane, Failure> {
+    let states_addresses =
+        machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
+    settings::resolve(machine, store.as_ref().map(|store| &*store.wrapped)).await?;
+    let machine = &*machine;
+    host_setup::start(machine, supervisor, progress).await?;
+    if states_addresses {
+        virtual_ips::check(machine)?;
+    }
+    control_plane::prepare(machine, supervisor).await?;
+    let control_plane = match store {
+        Some(store) => control_plane::start(machine, store, supervisor, progress).await?,
+        None => static_pods::start(machine, supervisor, progress).await?,
+    };
+    let assembly = &control_plane.assembly;
+    settings::restart_if_changed(machine, assembly).await?;
+    settings::publish(machine, assembly).await;
+    join::allow_joining(machine, &control_plane).await?;
+    virtual_ips::start(machine, assembly, progress);
+    disabled::from_cluster(machine, assembly).await;
+    api_server_names::publish(machine, assembly).await;
+    encryption::start(machine, assembly.admin(), supervisor);
+    metrics::start(machine, assembly, progress).await;
+    ingress::start(machine, assembly, Some(&control_plane), progress).await?;
+    addons::start(machine, assembly.admin(), supervisor)?;
+    Ok(control_plane)
+}

@@ -1,0 +1,77 @@
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::manifest_patch::{manifest_patches, patch_manifest};
+use super::{ROLES, manifest_dir, plan};
+use crate::{MachineConfig, Part, Store};
+
+/// A change replaces the static pods of new clusters only. `UPDATE_SNAPSHOTS=1` rewrites the files.
+#[test]
+fn manifests_match_their_snapshots() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = MachineConfig::example(|machine| {
+        (machine.data_dir, machine.node.ip) = ("DATA_DIR".into(), Some([192, 0, 2, 1].into()));
+        machine.roles.store_quota = Some(1 << 30);
+        machine.roles.kube_apiserver_arg = vec!["--event-ttl=2h".into()];
+        machine.roles.kube_controller_manager_arg = vec!["--node-monitor-grace-period=20s".into()];
+    });
+    manifest_dir::write(dir.path(), &plan(&machine, "one", None, "PROGRAM"), &ROLES).unwrap();
+    for file in ROLES.map(|role| format!("{role}.yaml")) {
+        let (written, snapshot) =
+            (dir.path().join(&file), Path::new(env!("CARGO_MANIFEST_DIR")).join("snapshots").join(&file));
+        if std::env::var_os("UPDATE_SNAPSHOTS").is_some() {
+            std::fs::copy(&written, &snapshot).unwrap();
+        }
+        assert_eq!(without_proxies(&written), without_proxies(&snapshot), "{file}");
+    }
+}
+
+/// The API server also gets the proxy variables of the environment.
+fn without_proxies(file: &Path) -> Value {
+    let mut pod: Value = serde_saphyr::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+    let variables = pod["spec"]["containers"][0]["env"].as_array_mut().unwrap();
+    variables.retain(|variable| !variable["name"].to_string().to_uppercase().contains("PROXY"));
+    pod
+}
+
+#[test]
+fn a_manifest_follows_the_options_and_keeps_other_edits() {
+    let container = json!({"image": kube_cluster_programs::demo_image::ROLES, "command": ["kube-apiserver", "--authorization-mode=RBAC", "--v=2"]});
+    let edited = json!({"metadata": {}, "spec": {"containers": [container], "volumes": [{"name": "mine"}]}})
+        .to_string();
+    let plain = MachineConfig::example(|machine| machine.control_plane.store = Store::Memory);
+    let with = |text: &str, machine: &MachineConfig| {
+        patch_manifest(text.to_owned(), "kube-apiserver", &manifest_patches(machine)).unwrap()
+    };
+    let spec = |text: &str| serde_saphyr::from_str::<Value>(text).unwrap()["spec"].take();
+    let mut typed = plain.clone();
+    typed.cluster.disable = vec![Part::MetricsServer];
+    typed.roles.kube_apiserver_arg =
+        vec!["--authorization-config=/etc/a.yaml".into(), "--audit-log-path=/var/log/k/audit.log".into()];
+    let amended = with(&edited, &typed);
+    let command = [
+        "kube-apiserver",
+        "--v=2",
+        "--authorization-config=/etc/a.yaml",
+        "--audit-log-path=/var/log/k/audit.log",
+        "--wait-for-etcd",
+    ];
+    assert_eq!(spec(&amended)["containers"][0]["command"], json!(command));
+    let mounts = json!([{"name": "option-0", "mountPath": "/etc/a.yaml", "readOnly": true}, {"name": "option-1", "mountPath": "/var/log/k", "readOnly": false}]);
+    assert_eq!(spec(&amended)["containers"][0]["volumeMounts"], mounts);
+    let commented = format!("# mine\n{amended}");
+    assert_eq!(with(&commented, &typed), commented);
+    let back = spec(&with(&amended, &plain));
+    assert_eq!(
+        back["containers"][0]["command"],
+        json!([
+            "kube-apiserver",
+            "--v=2",
+            "--authorization-mode=RBAC",
+            "--builtin-metrics",
+            "--wait-for-etcd"
+        ])
+    );
+    assert_eq!(back["volumes"], json!([{"name": "mine"}]));
+}

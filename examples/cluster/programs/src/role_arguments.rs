@@ -1,0 +1,128 @@
+//! Which flags of each role an operator may set.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use clap::error::ErrorKind;
+use clap::{Command, FromArgMatches};
+use ipnet::IpNet;
+use kube_cluster_compose::Failure;
+
+use crate::binaries::{kube_apiserver, kube_controller_manager, kubelet};
+use crate::stock_flags::{Ignored, cause, nearest};
+use crate::{scheduler, serving_flags, stock_flags};
+
+#[derive(Debug)]
+pub struct Role {
+    pub name: &'static str,
+    command: fn(&[Ignored]) -> Command,
+    ignored: fn() -> Vec<Ignored>,
+    /// Whether a flag that the command has is the operator's.
+    is_free: fn(&str) -> bool,
+}
+
+/// What kube-proxy can be told.
+#[derive(clap::Parser, Debug)]
+pub struct ProxyOptions {
+    #[arg(long, value_delimiter = ',')]
+    pub nodeport_addresses: Vec<IpNet>,
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub masquerade_all: Option<bool>,
+    #[arg(long, value_parser = clap::value_parser!(u8).range(..32))]
+    pub iptables_masquerade_bit: Option<u8>,
+    #[arg(long, default_value = "127.0.0.1:10256")]
+    pub healthz_bind_address: SocketAddr,
+    #[arg(long, default_value = "127.0.0.1:10249")]
+    pub metrics_bind_address: SocketAddr,
+}
+
+pub const API_SERVER: Role = Role {
+    name: "kube-apiserver",
+    command: stock_flags::command::<kube_apiserver::Options>,
+    ignored: || kube_apiserver::IGNORED.to_vec(),
+    is_free: |flag| flag != "builtin-metrics",
+};
+pub const CONTROLLER_MANAGER: Role = Role {
+    name: "kube-controller-manager",
+    command: stock_flags::command::<kube_controller_manager::Options>,
+    ignored: kube_controller_manager::ignored_flags,
+    is_free: |flag| flag != "cluster-cidr",
+};
+pub const SCHEDULER: Role = Role {
+    name: "kube-scheduler",
+    command: stock_flags::command::<scheduler::Flags>,
+    ignored: || serving_flags::IGNORED.to_vec(),
+    is_free: |flag| {
+        ["config", "feature-gates", "pod-max-in-unschedulable-pods-duration", "profiling"].contains(&flag)
+    },
+};
+pub const KUBELET: Role = Role {
+    name: "kubelet",
+    command: stock_flags::command::<kubelet::Options>,
+    ignored: || kubelet::IGNORED.to_vec(),
+    is_free: |_| true,
+};
+pub const PROXY: Role = Role {
+    name: "kube-proxy",
+    command: stock_flags::command::<ProxyOptions>,
+    ignored: Vec::new,
+    is_free: |_| true,
+};
+
+/// The flag of `--NAME=VALUE`.
+pub fn name(argument: &str) -> &str {
+    argument.trim_start_matches('-').split('=').next().unwrap_or_default()
+}
+
+/// Whether one of `arguments` takes the place of `usual`.
+pub fn displaces(arguments: &[String], usual: &str) -> bool {
+    let meant = |argument| match name(argument) {
+        "authorization-config" => "authorization-mode",
+        other => other,
+    };
+    arguments.iter().any(|argument| meant(argument) == meant(usual))
+}
+
+impl Role {
+    /// Checks `NAME=VALUE`, and returns it as an argument. A file gets its absolute path, for static pods and later starts.
+    pub fn argument(&self, text: &str) -> Result<String, String> {
+        let (command, flag) = ((self.command)(&(self.ignored)()), name(text));
+        if text.is_empty() {
+            return Ok(String::new());
+        }
+        if !command.get_arguments().any(|arg| arg.get_long() == Some(flag)) {
+            return Err(format!("{} takes no flag {flag:?} here{}", self.name, nearest(&command, flag)));
+        }
+        if !(self.is_free)(flag) {
+            return Err(format!("`cluster` sets {flag} itself"));
+        }
+        let argument = match self.file(text) {
+            Some(file) => format!(
+                "--{flag}={}",
+                std::path::absolute(file).map_err(|error| error.to_string())?.display()
+            ),
+            None => format!("--{}", text.trim_start_matches('-')),
+        };
+        match command.try_get_matches_from([self.name, &argument]) {
+            Err(error) if error.kind() != ErrorKind::MissingRequiredArgument => Err(cause(&error)),
+            _ => Ok(argument),
+        }
+    }
+
+    /// The file that an argument names.
+    pub fn file<'a>(&self, argument: &'a str) -> Option<&'a Path> {
+        let (command, (_, value)) = ((self.command)(&[]), argument.split_once('=')?);
+        let arg = command.get_arguments().find(|arg| arg.get_long() == Some(name(argument)))?;
+        (arg.get_value_names()?.first()? == "FILE" && !matches!(value, "" | "-")).then(|| Path::new(value))
+    }
+
+    /// Says which arguments have no effect.
+    pub fn read<F: FromArgMatches>(&self, arguments: &[String]) -> Result<F, Failure> {
+        let (ignored, given) =
+            ((self.ignored)(), arguments.iter().map(String::as_str).filter(|argument| !argument.is_empty()));
+        let matches = (self.command)(&ignored).try_get_matches_from([self.name].into_iter().chain(given));
+        let matches = matches.map_err(|error| format!("--{}-arg: {}", self.name, cause(&error)))?;
+        stock_flags::note_ignored(&ignored, &matches);
+        Ok(F::from_arg_matches(&matches)?)
+    }
+}

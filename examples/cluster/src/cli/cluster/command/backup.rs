@@ -1,0 +1,43 @@
+//! `cluster backup`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::admin;
+
+use super::DataDir;
+use crate::cli::cluster::flags::BackupFlags;
+
+/// Words that are likely meant as a subcommand. Taken for a file name, they would put all keys in an unexpected file.
+const VERBS: [&str; 22] = [
+    "create", "save", "new", "now", "take", "run", "restore", "delete", "remove", "rm", "prune", "clean",
+    "verify", "check", "status", "show", "get", "describe", "info", "schedule", "download", "help",
+];
+
+#[derive(Args, Debug)]
+pub(super) struct BackupCommand {
+    /// The file to create [default: a new one in --backup-dir]. `list` is short for --list.
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Only list the backups in --backup-dir and in S3, the oldest first.
+    #[arg(long, conflicts_with = "file")]
+    list: bool,
+    #[command(flatten)]
+    of: DataDir,
+    #[command(flatten)]
+    flags: BackupFlags,
+}
+
+impl BackupCommand {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let word = self.file.as_deref().and_then(Path::to_str).unwrap_or_default().to_lowercase();
+        if VERBS.contains(&word.as_str()) {
+            return Err(format!("`cluster backup` has no subcommand {word}: see --help, or write ./{word} for a file of that name").into());
+        }
+        if self.list || ["list", "ls"].contains(&word.as_str()) {
+            return admin::list_backups(&self.of.data_dir, self.flags.into()).await;
+        }
+        admin::backup(&self.of.data_dir, self.flags.into(), self.file).await
+    }
+}

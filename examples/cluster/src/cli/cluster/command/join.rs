@@ -1,0 +1,134 @@
+//! `cluster join`.
+
+use std::ffi::OsString;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, CommandFactory};
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::{
+    self as machine, Backends, CertificateKey, JoinRequest, MachineConfig, NodeConfig, Runtime,
+};
+use kube_cluster_programs::host;
+use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
+use kube_node::adapter::cri::CgroupDriver;
+use kube_node::identity::{BootstrapToken, KeyHash};
+use tokio_util::sync::CancellationToken;
+
+use crate::cli::cluster::flags::{CLUSTER_WIDE, ClusterFlags, families};
+use crate::cli::cluster::service::merge;
+use crate::cli::cluster::{Flags, MaintenanceFlags, RoleOptions, SecondFamily, TypedRanges};
+
+/// Flags of `cluster join`. What this machine has been told once it needs not be told again.
+#[derive(Args, Clone, Debug)]
+pub(super) struct JoinFlags {
+    /// First, since reading a flag takes it out of the matches.
+    #[command(flatten)]
+    typed: TypedRanges,
+    /// The API server, as HOST[:PORT].
+    #[arg(value_name = "ADDRESS", requires_all = ["token", "ca_hash"])]
+    address: Option<String>,
+    /// The bootstrap token, ID.SECRET.
+    #[arg(long, value_name = "TOKEN")]
+    token: Option<BootstrapToken>,
+    /// The hash of the cluster's CA, used to verify the cluster's identity.
+    #[arg(long, value_name = "sha256:HASH")]
+    ca_hash: Option<KeyHash>,
+    /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler here too, as static pods.
+    #[arg(long, requires_all = ["certificate_key", "address"])]
+    control_plane: bool,
+    /// The key that decrypts the cluster's keys, for --control-plane.
+    #[arg(long, requires = "control_plane", value_name = "KEY")]
+    certificate_key: Option<CertificateKey>,
+    /// Directory for all state: certificates, images, containers.
+    #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// This node's name [default: the host name].
+    #[arg(long, value_name = "NAME")]
+    node_name: Option<String>,
+    #[command(flatten)]
+    second_family: SecondFamily,
+    /// The node's IP address, reachable from other machines, or for dual stack two [default: the source address of the default route].
+    #[arg(long, value_parser = families::first::<IpAddr>, value_name = "IP[,IP]")]
+    node_ip: Option<IpAddr>,
+    #[command(flatten)]
+    network: CniFlags,
+    #[command(flatten)]
+    options: RoleOptions,
+    /// The container runtime: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
+    #[arg(long, value_name = "RUNTIME")]
+    runtime: Option<Runtime>,
+    /// The cgroup driver, for a CRI runtime that does not report it: cgroupfs or systemd [default: cgroupfs].
+    #[arg(long, value_name = "DRIVER")]
+    cgroup_driver: Option<CgroupDriver>,
+    /// TCP port of the kubelet (logs, exec), on all addresses [default: 10250].
+    #[arg(long, value_name = "PORT")]
+    kubelet_port: Option<u16>,
+    #[command(flatten)]
+    images: ImageFlags,
+    /// Do not add rules for pod interfaces to Docker's, ufw's or firewalld's; print the commands instead. `=false` reverts this.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    no_firewall_rules: Option<bool>,
+    #[command(flatten)]
+    maintenance: MaintenanceFlags,
+    #[command(flatten)]
+    cluster: ClusterFlags,
+}
+
+impl JoinFlags {
+    pub(super) async fn run(self, backends: Backends, shutdown: CancellationToken) -> Result<(), Failure> {
+        let (config, mut request) = self.into_config();
+        let words =
+            Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
+        request.restart_arguments = without_token(&words, &config.data_dir, !config.explicit.is_empty());
+        machine::join(assign!(config; backends), request, shutdown).await
+    }
+
+    #[rustfmt::skip]
+    pub(crate) fn into_config(self) -> (MachineConfig, JoinRequest) {
+        let Self {
+            address, token, ca_hash, control_plane: _, certificate_key,
+            node_name: name, node_ip: ip, second_family, network: cni, runtime, cgroup_driver, kubelet_port, images,
+            no_firewall_rules, data_dir, options, maintenance, cluster, typed,
+        } = self;
+        let second_ip = second_family.node_ip;
+        let node = assign!(NodeConfig::default();
+            name, ip, second_ip, cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules);
+        let (roles, maintenance, cluster, explicit) = (options.into(), maintenance.into(), cluster.into(), typed.names());
+        let config = assign!(MachineConfig::new(data_dir); node, roles, maintenance, cluster, explicit);
+        (config, assign!(JoinRequest::default(); address, token, ca_hash, certificate_key))
+    }
+}
+
+/// The arguments with which a `cluster join --token` goes on: those that the machine does not remember. `None` if the token is not among
+/// `words`, as when it is in the configuration file or another program calls this one.
+fn without_token(words: &[String], data_dir: &Path, states_settings: bool) -> Option<Vec<OsString>> {
+    let flags = words
+        .strip_prefix(&["join".to_owned()])
+        .filter(|flags| flags.iter().any(|word| word.starts_with("--token")))?;
+    let is_kept = |name: &str| states_settings && (CLUSTER_WIDE.contains(&name) || name == "config");
+    let kept = merge::select(&Flags::command().arg(clap::Arg::new("config").long("config")), flags, is_kept);
+    Some(
+        ["join".into(), "--data-dir".into(), data_dir.into()]
+            .into_iter()
+            .chain(kept.into_iter().map(OsString::from))
+            .collect(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restart_drops_credentials_and_keeps_cluster_wide_flags() {
+        let restart = |line: &str| {
+            let words = Vec::from_iter(line.split(' ').map(str::to_owned));
+            without_token(&words, Path::new("/d"), true)
+                .map(|words| words.join(" ".as_ref()).into_string().unwrap())
+        };
+        let line = "join 192.0.2.1 --token a.b --disable dns --control-plane --certificate-key 00 --node-ip ::1 --gateway-api --virtual-ip=::2";
+        assert_eq!(restart(line).unwrap(), "join --data-dir /d --disable dns --gateway-api --virtual-ip=::2");
+        assert_eq!((restart("join --disable dns"), restart("serve --token a.b")), (None, None));
+    }
+}

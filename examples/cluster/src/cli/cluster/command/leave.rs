@@ -1,0 +1,32 @@
+//! `cluster leave`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::procedure::Leave;
+use kube_cluster_programs::host;
+
+use crate::cli::cluster::service;
+
+/// Flags of `cluster leave`.
+#[derive(Args, Clone, Debug)]
+pub(super) struct LeaveFlags {
+    /// The data directory that this machine joined with.
+    #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// How long to wait for the drain, in seconds.
+    #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    timeout: u64,
+    /// Leave even if the drain fails or the cluster is unreachable; then remove the Node with `kubectl delete node`.
+    #[arg(long)]
+    force: bool,
+}
+
+impl LeaveFlags {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let (dir, Self { data_dir, timeout, force }) = (self.data_dir.clone(), self);
+        assign!(Leave::default(); data_dir, timeout, force).run().await?;
+        service::uninstall_for(&dir).await
+    }
+}

@@ -1,0 +1,181 @@
+//! The subcommands of `cluster`.
+
+mod backup;
+mod certificate;
+mod console;
+mod csi_driver;
+mod encryption;
+mod envtest;
+mod image;
+mod join;
+mod leave;
+mod recover;
+mod restore;
+mod runtime;
+mod token;
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::{self as machine, Backends, MachineConfig, admin};
+use kube_cluster_programs::host;
+use tokio_util::sync::CancellationToken;
+
+use super::Flags;
+use super::service::ServiceCommand;
+
+/// A whole Kubernetes cluster in one process, which further machines can join.
+///
+/// As root it runs containers and programs the kernel's packet filter; otherwise it simulates containers and serves Services from user
+/// space. Ctrl-C stops it and leaves the containers running; started again with the same --data-dir it adopts them.
+#[derive(Parser, Debug)]
+#[command(name = "cluster", version, args_conflicts_with_subcommands = true)]
+pub struct Command {
+    #[command(subcommand)]
+    subcommand: Option<Subcommands>,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+#[derive(Subcommand, Debug)]
+enum Subcommands {
+    /// Join this machine to a cluster as a node. To get the arguments, run `cluster token create --print-join-command` on a
+    /// control plane node. Ctrl-C stops the kubelet and leaves the containers running; `cluster join` resumes.
+    Join(Box<join::JoinFlags>),
+    /// Remove this machine from the cluster it joined: drain the node, delete its Node, and undo the changes to the host.
+    Leave(leave::LeaveFlags),
+    /// Manage bootstrap tokens. Run it on a control plane node while the cluster is running.
+    #[command(subcommand)]
+    Token(token::TokenCommand),
+    /// Show this machine's certificates and last backup, the etcd members, and the nodes with their versions. Fails if one is unwell.
+    Status(DataDir),
+    /// Write the store, the PKI and the settings to one verified file. Flags that are not given are those of the cluster.
+    Backup(Box<backup::BackupCommand>),
+    /// Replace this machine's data with a backup, and keep the old data beside it. The machine becomes the only control plane node.
+    Restore(Box<restore::RestoreCommand>),
+    /// Make this machine the only control plane node, after most of them are lost for good (etcd's --force-new-cluster).
+    Recover(recover::RecoverCommand),
+    /// Check and rotate certificates.
+    #[command(subcommand)]
+    Certificate(certificate::CertificateCommand),
+    /// Manage the images of the node on this machine.
+    Image(image::ImageCommand),
+    /// Encrypt Secrets at rest, or rotate the key. Run it on a control plane node while the cluster is running.
+    #[command(subcommand)]
+    Encryption(encryption::EncryptionCommand),
+    /// Run only the embedded container runtime, and serve it over CRI to a kubelet of your choice.
+    Runtime(Box<runtime::RuntimeCommand>),
+    /// Run the cluster, or this machine's node, as a systemd service.
+    #[command(subcommand)]
+    Service(ServiceCommand),
+    /// Check kernel, cgroups, firewall, ports, ranges, clock, disk and certificates for a cluster with these flags, and print each remedy.
+    Doctor(Box<Flags>),
+    /// Fill a KUBEBUILDER_ASSETS folder with etcd, kube-apiserver and the kubectl on PATH, for controller-runtime's envtest.
+    Envtest(envtest::Envtest),
+    /// Print a link to a live web view of the cluster that the kubeconfig names, whichever Kubernetes it runs.
+    Console(console::ConsoleCommand),
+    /// Serve directories and sized images on this machine as a CSI driver, for any kubelet.
+    CsiDriver(csi_driver::CsiDriver),
+}
+
+/// Which machine's data a command is about.
+#[derive(Args, Clone, Debug)]
+struct DataDir {
+    /// The cluster's data directory.
+    #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
+    data_dir: PathBuf,
+}
+
+impl Command {
+    /// Does what was typed.
+    ///
+    /// # Errors
+    /// Why it did not work, for a person.
+    pub async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
+        self.run_with(Backends::default(), shutdown).await
+    }
+
+    /// The configuration of the machine that this command starts, if it starts one.
+    pub(super) fn into_config(self) -> Result<Option<MachineConfig>, Failure> {
+        match self.subcommand {
+            None if self.flags.clean || self.flags.certificates_only => Ok(None),
+            None => self.flags.try_into().map(Some),
+            Some(Subcommands::Join(flags)) => Ok(Some(flags.into_config().0)),
+            Some(_) => Ok(None),
+        }
+    }
+
+    pub(super) async fn run_with(
+        self,
+        backends: Backends,
+        shutdown: CancellationToken,
+    ) -> Result<(), Failure> {
+        const AGAIN: &str = "run it again to complete it";
+        let Some(subcommand) = self.subcommand else {
+            return super::run_with(self.flags, backends, shutdown).await;
+        };
+        match subcommand {
+            Subcommands::Join(flags) => flags.run(backends, shutdown).await,
+            Subcommands::Leave(flags) => interruptible(&shutdown, AGAIN, flags.run()).await,
+            Subcommands::Token(command) => command.run().await,
+            Subcommands::Status(of) => interruptible(&shutdown, AGAIN, admin::status(&of.data_dir)).await,
+            Subcommands::Backup(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::Restore(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::Recover(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::Certificate(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::Image(command) => command.run(shutdown).await,
+            Subcommands::Encryption(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::Runtime(command) => command.run(shutdown).await,
+            Subcommands::Service(command) => {
+                interruptible(&shutdown, "see `systemctl status cluster` for its state", command.run()).await
+            }
+            Subcommands::Doctor(flags) => machine::doctor((*flags).try_into()?).await,
+            Subcommands::Envtest(command) => command.run(),
+            Subcommands::Console(command) => command.run(shutdown).await,
+            Subcommands::CsiDriver(driver) => driver.run(shutdown).await,
+        }
+    }
+}
+
+async fn interruptible(
+    shutdown: &CancellationToken,
+    advice: &str,
+    command: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    shutdown
+        .run_until_cancelled(command)
+        .await
+        .unwrap_or_else(|| Err(format!("interrupted: {advice}").into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(typed: &str) -> Result<Command, clap::Error> {
+        Command::try_parse_from(typed.split(' '))
+    }
+
+    #[test]
+    fn a_cluster_needs_no_command() {
+        use clap::CommandFactory;
+        Command::command().debug_assert();
+        let command = read("cluster --no-demo --secure-port 7443").unwrap();
+        assert!(command.subcommand.is_none() && command.flags.no_demo && command.flags.secure_port == 7443);
+        assert!(read("cluster --no-demo token list").is_err(), "a flag of the first machine's");
+    }
+
+    #[test]
+    fn the_address_comes_with_token_and_hash() {
+        let hash = format!("sha256:{}", "0".repeat(64));
+        let typed = format!("cluster join 192.0.2.1:6443 --token abcdef.0123456789abcdef --ca-hash {hash}");
+        let Some(Subcommands::Join(flags)) = read(&typed).unwrap().subcommand else { panic!("it is join") };
+        assert_eq!(flags.into_config().1.address.as_deref(), Some("192.0.2.1:6443"));
+        assert!(read(&format!("{typed} --control-plane")).is_err(), "a token alone gets no keys");
+        read("cluster join").expect("it has joined before");
+        for wrong in ["cluster join 192.0.2.1", "cluster join --token abc", "cluster join --ca-hash 12"] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! `cluster recover`.
+
+use clap::Args;
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::procedure::Recover;
+
+use super::DataDir;
+
+#[derive(Args, Debug)]
+pub(super) struct RecoverCommand {
+    /// Go on although the other control plane nodes cannot be asked, as when they have no power. Only if they are lost for good.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    of: DataDir,
+}
+
+impl RecoverCommand {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let Self { force, of: DataDir { data_dir } } = self;
+        assign!(Recover::default(); data_dir, force).run().await
+    }
+}

@@ -1,0 +1,54 @@
+//! `cluster restore`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use ipnet::IpNet;
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::procedure::Restore;
+
+use super::DataDir;
+use crate::cli::cluster::flags::BackupFlags;
+
+#[derive(Args, Debug)]
+pub(super) struct RestoreCommand {
+    /// A file of `cluster backup` or of `etcdctl snapshot save`, or s3:NAME as `cluster backup --list` prints it.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// The age identity file that decrypts it.
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
+    /// Only check that it can be restored. The cluster may be running.
+    #[arg(long)]
+    dry_run: bool,
+    /// Restore although this is a worker, other control plane nodes run or cannot be asked, or a range overlaps a host network.
+    #[arg(long)]
+    force: bool,
+    /// The Service CIDR of a snapshot that does not record it.
+    #[arg(long, value_name = "CIDR")]
+    service_cidr: Option<IpNet>,
+    /// The pod CIDR of a snapshot that does not record it.
+    #[arg(long, value_name = "CIDR")]
+    cluster_cidr: Option<IpNet>,
+    #[command(flatten)]
+    of: DataDir,
+    #[command(flatten)]
+    flags: BackupFlags,
+}
+
+impl RestoreCommand {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let Self {
+            file,
+            identity,
+            dry_run,
+            force,
+            service_cidr,
+            cluster_cidr,
+            of: DataDir { data_dir },
+            flags,
+        } = self;
+        let target = flags.into();
+        assign!(Restore::default(); file, identity, dry_run, force, service_cidr, cluster_cidr, data_dir, target).run().await
+    }
+}

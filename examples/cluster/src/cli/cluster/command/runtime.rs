@@ -1,0 +1,58 @@
+//! `cluster runtime`: the embedded runtime without a kubelet.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use ipnet::IpNet;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::node_role::{CniFlags, ImageFlags, cri, pod_network};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir::StateDir;
+use kube_cluster_programs::{host, systemd};
+use kube_node::seam::{Runtime, SandboxFilter};
+use tokio_util::sync::CancellationToken;
+
+/// Flags of `cluster runtime`.
+#[derive(Args, Debug)]
+pub(super) struct RuntimeCommand {
+    /// Directory for images, containers and the socket cri.sock.
+    #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// This node's pod CIDRs, for use without a kubelet that reports them.
+    #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
+    pod_cidr: Vec<IpNet>,
+    /// The cluster's pod CIDRs; traffic between them is not masqueraded.
+    #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
+    cluster_cidr: Vec<IpNet>,
+    /// Mirrors, credentials and certificates of registries, in the format of k3s [default: registries.yaml in the data directory].
+    #[arg(long, value_parser = host::absolute, value_name = "FILE")]
+    private_registry: Option<PathBuf>,
+    #[command(flatten)]
+    network: CniFlags,
+}
+
+impl RuntimeCommand {
+    /// Serves until `shutdown`; containers keep running.
+    pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
+        let (dir, mut progress) = (&self.data_dir, Progress::new());
+        let _ours = StateDir::open(dir)?;
+        let mut images = ImageFlags::default();
+        images.private_registry.clone_from(&self.private_registry);
+        let network = self.network.choose(dir, pod_network(dir, &self.cluster_cidr)?).await?;
+        let (runtime, work) = images.open_without_cri(dir, network).await?;
+        let mut server = cri::server(dir, &runtime);
+        match self.pod_cidr.as_slice() {
+            [] => server = server.with_pod_cidr_file(dir.join("pod-cidrs")),
+            cidrs => runtime.set_pod_cidrs(cidrs).await?,
+        }
+        let serving = cri::listen(dir, server).await?;
+        let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
+        progress.ready(
+            "containers",
+            &format!("unix://{}, {adopted} pods adopted", dir.join(cri::SOCKET).display()),
+        );
+        systemd::notify("READY=1");
+        shutdown.run_until_cancelled(async { tokio::join!(work, serving) }).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,102 @@
+//! `cluster token`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use jiff::SignedDuration;
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::admin::{self, TokenOutput};
+use kube_cluster_programs::host;
+
+/// What can be done about tokens.
+#[derive(Subcommand, Clone, Debug)]
+pub(super) enum TokenCommand {
+    /// Create a bootstrap token and print it.
+    Create {
+        /// The token's lifetime, such as 30m or 24h; 0 never expires.
+        #[arg(long, default_value = "24h", value_parser = lifetime, value_name = "TIME")]
+        ttl: SignedDuration,
+        /// A description of the token's purpose.
+        #[arg(long, value_name = "TEXT")]
+        description: Option<String>,
+        /// Print the full `cluster join` command.
+        #[arg(long)]
+        print_join_command: bool,
+        /// Print a command that joins a control plane node. The first time, this machine restarts its control plane as static
+        /// pods.
+        #[arg(long, requires = "print_join_command")]
+        control_plane: bool,
+        #[command(flatten)]
+        of: Administrator,
+    },
+    /// List bootstrap tokens.
+    List {
+        #[command(flatten)]
+        of: Administrator,
+    },
+    /// Delete a bootstrap token. Nodes that joined with it are not affected.
+    Delete {
+        /// The token, or its ID (the part before the dot).
+        #[arg(value_name = "TOKEN")]
+        token: String,
+        #[command(flatten)]
+        of: Administrator,
+    },
+}
+
+/// Whose tokens.
+#[derive(Args, Clone, Debug)]
+pub(super) struct Administrator {
+    /// The cluster's data directory.
+    #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// The administrator's kubeconfig [default: DATA_DIR/admin.kubeconfig].
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+}
+
+fn lifetime(text: &str) -> Result<SignedDuration, String> {
+    let read = if text == "0" { Ok(SignedDuration::ZERO) } else { text.parse::<SignedDuration>() };
+    read.ok()
+        .filter(|time| !time.is_negative())
+        .ok_or_else(|| "expected a duration such as 30m or 24h, or 0".to_owned())
+}
+
+impl From<Administrator> for admin::Administrator {
+    fn from(Administrator { data_dir, kubeconfig }: Administrator) -> Self {
+        Self::new(data_dir, kubeconfig)
+    }
+}
+
+impl TokenCommand {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        match self {
+            Self::Create { ttl, description, print_join_command, control_plane, of } => {
+                let output = match (control_plane, print_join_command) {
+                    (true, _) => TokenOutput::ControlPlaneJoinCommand,
+                    (false, true) => TokenOutput::JoinCommand,
+                    (false, false) => TokenOutput::Token,
+                };
+                admin::Administrator::from(of).create_token(ttl, description, output).await
+            }
+            Self::List { of } => admin::Administrator::from(of).list_tokens().await,
+            Self::Delete { token, of } => admin::Administrator::from(of).delete_token(&token).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_lifetime_is_a_duration_or_zero() {
+        assert_eq!(
+            (lifetime("0"), lifetime("90m")),
+            (Ok(SignedDuration::ZERO), Ok(SignedDuration::from_mins(90)))
+        );
+        for wrong in ["", "soon", "-1h", "24"] {
+            assert!(lifetime(wrong).is_err(), "{wrong}");
+        }
+    }
+}

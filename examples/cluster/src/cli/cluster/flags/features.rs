@@ -1,0 +1,101 @@
+//! Cluster-wide flags for built-in parts and addresses on the LAN.
+
+use std::net::IpAddr;
+
+use clap::{Args, ValueEnum};
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+/// Which built-in parts run, and the cluster's addresses on the LAN.
+#[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Features {
+    /// Built-in parts that no machine runs, so that others can be installed.
+    #[arg(long, value_delimiter = ',', value_name = "PARTS")]
+    pub disable: Vec<Part>,
+    /// More IngressClasses for the built-in ingress to serve, such as nginx.
+    #[arg(long, value_delimiter = ',', value_parser = kube_cluster_machine::parse::node_name, value_name = "NAMES")]
+    pub ingress_class: Vec<String>,
+    /// A free address of the machines' LAN for the API server. One ready control plane node holds it, and announces it by ARP or NDP.
+    #[arg(long, value_name = "IP")]
+    pub virtual_ip: Option<IpAddr>,
+    /// Free addresses of the machines' LAN for Services of type LoadBalancer, instead of --load-balancer-cidr. Each is held by one
+    /// node, and announced by ARP or NDP.
+    #[arg(long, value_parser = span, value_name = "FIRST-LAST|CIDR")]
+    pub load_balancer_range: Option<(IpAddr, IpAddr)>,
+}
+
+/// A built-in part. The aliases are the names that k3s has for its own.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Part {
+    /// Cluster DNS; pods still ask the tenth address of the Service CIDR.
+    #[value(alias = "coredns")]
+    Dns,
+    /// Ingresses and Gateways.
+    #[value(alias = "traefik")]
+    Ingress,
+    /// Ingresses and Gateways on worker nodes, which then may read none of their Secrets.
+    IngressOnWorkers,
+    /// The rules for Services.
+    KubeProxy,
+    /// Addresses for Services of type LoadBalancer.
+    #[value(alias = "servicelb")]
+    LoadBalancer,
+    /// The StorageClasses local-path and local-sized, with their provisioner.
+    LocalStorage,
+    /// The API metrics.k8s.io.
+    MetricsServer,
+    /// Enforcement of NetworkPolicies.
+    NetworkPolicy,
+}
+
+impl Features {
+    /// Whether a part runs.
+    pub fn has(&self, part: Part) -> bool {
+        !self.disable.contains(&part)
+    }
+}
+
+impl From<Part> for kube_cluster_machine::Part {
+    fn from(part: Part) -> Self {
+        match part {
+            Part::Dns => Self::Dns,
+            Part::Ingress => Self::Ingress,
+            Part::IngressOnWorkers => Self::IngressOnWorkers,
+            Part::KubeProxy => Self::KubeProxy,
+            Part::LoadBalancer => Self::LoadBalancer,
+            Part::LocalStorage => Self::LocalStorage,
+            Part::MetricsServer => Self::MetricsServer,
+            Part::NetworkPolicy => Self::NetworkPolicy,
+        }
+    }
+}
+
+fn span(text: &str) -> Result<(IpAddr, IpAddr), &'static str> {
+    let span = match text.split_once('-') {
+        Some((first, last)) => first.trim().parse().ok().zip(last.trim().parse().ok()),
+        None => {
+            text.parse::<IpNet>().ok().and_then(|range| range.hosts().next().zip(range.hosts().next_back()))
+        }
+    };
+    let is_sound = |(first, last): &(IpAddr, IpAddr)| first <= last && first.is_ipv4() == last.is_ipv4();
+    span.filter(is_sound)
+        .ok_or("expected a CIDR, or a first and a last address such as 192.168.1.240-192.168.1.250")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_has_two_ends_of_one_family() {
+        assert_eq!(span("192.0.2.240/29"), span("192.0.2.241-192.0.2.246"));
+        assert!(span("2001:db8::10-2001:db8::20").is_ok() && span("192.0.2.7/32").is_ok());
+        for wrong in ["", "192.0.2.9-192.0.2.1", "192.0.2.1-2001:db8::1", "192.0.2.1-9"] {
+            assert!(span(wrong).is_err(), "{wrong}");
+        }
+    }
+}

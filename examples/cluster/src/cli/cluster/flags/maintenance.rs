@@ -1,0 +1,86 @@
+//! Certificates and backups.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use clap::Args;
+use jiff::SignedDuration;
+use kube_cluster_backup::Recipient;
+use kube_cluster_machine::{BackupTarget, MaintenanceConfig, parse};
+use kube_cluster_programs::host;
+use serde::{Deserialize, Serialize};
+
+/// Certificates and backups.
+#[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct MaintenanceFlags {
+    /// Further DNS names and IP addresses for the API server's certificate, such as a load balancer's.
+    #[arg(long, value_delimiter = ',', value_parser = san, value_name = "NAMES")]
+    tls_san: Vec<String>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    target: BackupFlags,
+    /// The time between scheduled backups; 0s takes none [default: 12h].
+    #[arg(long, value_parser = interval, value_name = "DURATION")]
+    backup_interval: Option<SignedDuration>,
+    /// How many scheduled backups to keep, and how many from before upgrades; 0 takes neither [default: 5].
+    #[arg(long, value_name = "N")]
+    backup_retention: Option<usize>,
+    /// Where to serve the metrics of certificate expiry and backups, over HTTPS to anybody; port 0 serves none [default:
+    /// 127.0.0.1:10263].
+    #[arg(long, value_name = "IP:PORT")]
+    maintenance_metrics_address: Option<SocketAddr>,
+}
+
+/// Where backups go, and who can read them.
+#[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct BackupFlags {
+    /// The directory for backups [default: DATA_DIR/backups].
+    #[arg(long, value_parser = host::absolute, value_name = "DIR")]
+    backup_dir: Option<PathBuf>,
+    /// Encrypt backups to these age public keys.
+    #[arg(long, value_delimiter = ',', value_name = "KEYS")]
+    backup_recipient: Vec<Recipient>,
+    /// Copy backups to https://HOST/BUCKET[/PREFIX], as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Needs the cargo feature s3.
+    #[arg(long, value_parser = parse::s3_url, value_name = "URL")]
+    backup_s3_url: Option<String>,
+    /// The region of --backup-s3-url [default: us-east-1].
+    #[arg(long, value_name = "REGION")]
+    backup_s3_region: Option<String>,
+}
+
+impl From<MaintenanceFlags> for MaintenanceConfig {
+    fn from(flags: MaintenanceFlags) -> Self {
+        let MaintenanceFlags {
+            tls_san,
+            target,
+            backup_interval,
+            backup_retention,
+            maintenance_metrics_address,
+        } = flags;
+        let target = target.into();
+        assign!(Self::default(); tls_san, target, backup_interval, backup_retention, maintenance_metrics_address)
+    }
+}
+
+impl From<BackupFlags> for BackupTarget {
+    fn from(
+        BackupFlags { backup_dir, backup_recipient, backup_s3_url, backup_s3_region }: BackupFlags,
+    ) -> Self {
+        assign!(Self::default(); backup_dir, backup_recipient, backup_s3_url, backup_s3_region)
+    }
+}
+
+fn san(text: &str) -> Result<String, &'static str> {
+    let (name, text) = (text.trim().trim_start_matches("*."), text.trim().to_lowercase());
+    let is_valid = name.parse::<IpAddr>().is_ok() || rustls::pki_types::DnsName::try_from(name).is_ok();
+    is_valid.then_some(text).ok_or("expected a DNS name or an IP address, without a scheme or port")
+}
+
+fn interval(text: &str) -> Result<SignedDuration, &'static str> {
+    let read = if text == "0" { Ok(SignedDuration::ZERO) } else { text.parse::<SignedDuration>() };
+    read.ok()
+        .filter(|time| time.is_zero() || time.as_secs() > 0)
+        .ok_or("expected a duration such as 30m or 12h, or 0s")
+}

@@ -1,0 +1,293 @@
+//! The flags of `cluster`, and their conversion to a [`MachineConfig`].
+
+mod convert;
+pub(super) mod families;
+mod features;
+mod kubelet;
+mod maintenance;
+mod roles;
+mod typed;
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use clap::Parser;
+use ipnet::IpNet;
+use kube_api::auth::AuthorizationMode;
+use kube_cluster_machine::{MachineConfig, Runtime, Store, parse};
+use kube_cluster_programs::encryption::EncryptionFlags;
+use kube_cluster_programs::etcd::EtcdFlags;
+use kube_cluster_programs::host;
+use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
+use kube_node::adapter::cri::CgroupDriver;
+use kube_node::network::mesh::Mode;
+
+pub(super) use convert::ClusterFlags;
+pub use families::SecondFamily;
+pub use features::{Features, Part};
+pub use kubelet::KubeletFlags;
+pub(super) use maintenance::BackupFlags;
+pub use maintenance::MaintenanceFlags;
+pub use roles::RoleOptions;
+pub(super) use typed::CLUSTER_WIDE;
+pub use typed::TypedRanges;
+
+/// A whole Kubernetes cluster in one process.
+///
+/// As root it runs containers and programs the kernel's packet filter; otherwise it simulates containers and serves Services from user
+/// space. Ctrl-C stops it and leaves the containers running; started again with the same --data-dir it adopts them.
+#[derive(Parser, Clone, Debug)]
+#[command(name = "cluster", version)]
+pub struct Flags {
+    /// Which ranges and cluster-wide settings were typed. First, since reading a flag takes it out of the matches.
+    #[command(flatten)]
+    pub typed_ranges: TypedRanges,
+    /// The second values of flags that take one for each IP family. Also before those flags.
+    #[command(flatten)]
+    pub second_family: SecondFamily,
+    /// Directory for all state: certificates, store, images, containers.
+    #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
+    pub data_dir: PathBuf,
+    /// The kubeconfig to merge the admin credentials into, as the current context [default: DATA_DIR/admin.kubeconfig].
+    #[arg(long, value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+    /// This node's name, which is kept from the first start on [default: the host name].
+    #[arg(long, value_parser = parse::node_name, value_name = "NAME")]
+    pub node_name: Option<String>,
+    /// A directory of manifests that are kept applied [default: DATA_DIR/addons].
+    #[arg(long, value_parser = host::absolute, value_name = "DIR")]
+    pub addons_dir: Option<PathBuf>,
+    /// Built-in parts, and addresses on the LAN.
+    #[command(flatten)]
+    pub features: Features,
+    /// Labels, taints and the arguments of roles.
+    #[command(flatten)]
+    pub options: RoleOptions,
+    /// TCP port of the API server, on all addresses.
+    #[arg(long, default_value_t = 6443, value_name = "PORT")]
+    pub secure_port: u16,
+    /// TCP port of the kubelet (logs, exec), on all addresses.
+    #[arg(long, default_value_t = 10250, value_name = "PORT")]
+    pub kubelet_port: u16,
+    /// TCP port for Ingress HTTP traffic, on all addresses; 0 disables it.
+    #[arg(long, default_value_t = 80, value_name = "PORT")]
+    pub ingress_http_port: u16,
+    /// TCP port for Ingress HTTPS traffic, on all addresses; 0 disables it.
+    #[arg(long, default_value_t = 443, value_name = "PORT")]
+    pub ingress_https_port: u16,
+    /// Install the Gateway API CRDs, if the cluster has none, and a GatewayClass `cluster`; Gateways answer where Ingresses do.
+    #[arg(long)]
+    pub gateway_api: bool,
+    /// Do not deploy the demo at the first start.
+    #[arg(long)]
+    pub no_demo: bool,
+    /// The storage backend: memory, embedded, rocksdb, or etcd=URL[,URL...].
+    #[arg(long, default_value = "embedded", value_name = "STORE")]
+    pub store: Store,
+    /// How an etcd is used.
+    #[command(flatten)]
+    pub etcd: EtcdFlags,
+    /// The container runtime: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
+    #[arg(long, value_name = "RUNTIME")]
+    pub runtime: Option<Runtime>,
+    /// The cgroup driver, for a CRI runtime that does not report it, such as containerd before 2.0: cgroupfs or systemd.
+    #[arg(long, default_value = "cgroupfs", value_name = "DRIVER")]
+    pub cgroup_driver: CgroupDriver,
+    /// How registries are reached.
+    #[command(flatten)]
+    pub images: ImageFlags,
+    /// Number of simulated nodes in addition to the real one.
+    #[arg(long, default_value_t = 0, value_name = "N")]
+    pub nodes: usize,
+    /// The pod CIDR, or for dual stack two, the primary IP family's first; each node gets a /24 or /64. The first start replaces a
+    /// default CIDR that overlaps a host network; later starts remember all CIDRs.
+    #[arg(long, default_value = "10.244.0.0/16", value_parser = families::first::<IpNet>, value_name = "CIDR[,CIDR]")]
+    pub cluster_cidr: IpNet,
+    /// The Service CIDR, or two, in the IP families of --cluster-cidr.
+    #[arg(long, default_value = "10.96.0.0/12", value_parser = families::first::<IpNet>, value_name = "CIDR[,CIDR]")]
+    pub service_cidr: IpNet,
+    /// The CIDR for Services of type LoadBalancer. Its addresses are reachable on the cluster's machines, and from hosts with a
+    /// route to one of them. If IPv6 is the primary family, the default is fd00:10:112::/112.
+    #[arg(long, default_value = "10.112.0.0/24", value_name = "CIDR")]
+    pub load_balancer_cidr: IpNet,
+    /// How to reach pods on other nodes: auto (direct routes on a shared link, otherwise VXLAN), direct, vxlan, or none if
+    /// routing is managed externally.
+    #[arg(long, default_value_t, value_name = "WAY")]
+    pub pod_network: Mode,
+    /// CNI plugins instead of the built-in pod network.
+    #[command(flatten)]
+    pub network: CniFlags,
+    /// Do not add rules for pod interfaces to Docker's, ufw's or firewalld's; print the commands instead.
+    #[arg(long)]
+    pub no_firewall_rules: bool,
+    /// Settings of every node.
+    #[command(flatten)]
+    pub kubelet: KubeletFlags,
+    /// Authorizers, in order: Node, RBAC, AlwaysAllow, AlwaysDeny.
+    #[arg(long, default_value = "Node,RBAC", value_delimiter = ',', value_name = "MODES")]
+    pub authorization_mode: Vec<AuthorizationMode>,
+    /// Which objects are encrypted in the store.
+    #[command(flatten)]
+    pub encryption: EncryptionFlags,
+    /// The node's IP address, reachable from other machines, or for dual stack two [default: the source address of the default
+    /// route, updated when it changes].
+    #[arg(long, value_parser = families::first::<IpAddr>, value_name = "IP[,IP]")]
+    pub node_ip: Option<IpAddr>,
+    /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler as static pods from DATA_DIR/manifests, instead of in
+    /// this process.
+    #[arg(long, conflicts_with_all = ["store", "nodes"])]
+    pub static_pods: bool,
+    /// The address at which other machines reach the API server: machines that join get it, and the server's certificate is for it [default:
+    /// --node-ip]. Kubeconfigs name it if it is given, else loopback.
+    #[arg(long, value_name = "IP")]
+    pub advertise_address: Option<IpAddr>,
+    /// Certificates and backups.
+    #[command(flatten)]
+    pub maintenance: MaintenanceFlags,
+    /// Only write the certificates and kubeconfigs needed to run the components as separate processes, then exit.
+    #[arg(long)]
+    pub certificates_only: bool,
+    /// Only stop and remove the pods of earlier runs with this --data-dir and undo the changes to the host, then exit. The state
+    /// is kept.
+    #[arg(long)]
+    pub clean: bool,
+}
+
+impl Flags {
+    /// The runtime asked for, or the best this user can have.
+    pub fn runtime(&self) -> Runtime {
+        self.config().runtime()
+    }
+
+    /// Where the administrator's kubeconfig goes.
+    pub fn kubeconfig(&self) -> PathBuf {
+        self.config().kubeconfig()
+    }
+
+    /// Folder of static pods, which run whatever the API server says.
+    pub fn manifests(&self) -> PathBuf {
+        self.config().manifests()
+    }
+
+    /// This machine's address.
+    pub fn node_ip(&self) -> IpAddr {
+        self.config().node_ip()
+    }
+
+    /// The address at which other machines reach the API server.
+    pub fn advertise_address(&self) -> IpAddr {
+        self.config().advertise_address()
+    }
+
+    /// The API server as other machines reach it.
+    pub fn server(&self) -> String {
+        self.config().server()
+    }
+
+    /// The API server as kubeconfigs name it. On this machine they are good also when its address changes.
+    pub fn kubeconfigs_server(&self) -> String {
+        self.config().kubeconfigs_server()
+    }
+
+    /// The pod CIDRs, the primary IP family's first.
+    pub fn cluster_cidrs(&self) -> Vec<IpNet> {
+        self.config().cluster_cidrs()
+    }
+
+    /// The Service CIDRs, the primary IP family's first.
+    pub fn service_cidrs(&self) -> Vec<IpNet> {
+        self.config().service_cidrs()
+    }
+
+    /// The node's addresses, the primary first. In a dual-stack cluster there are two, if the machine has them.
+    pub fn node_ips(&self) -> Vec<IpAddr> {
+        self.config().node_ips()
+    }
+
+    fn config(&self) -> MachineConfig {
+        convert::without_encryption(self.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stores_and_runtimes_are_read() {
+        assert_eq!("memory".parse(), Ok(Store::Memory));
+        assert_eq!(
+            "etcd=http://a:1,http://b:2".parse(),
+            Ok(Store::Etcd(vec!["http://a:1".into(), "http://b:2".into()]))
+        );
+        assert_eq!("cri=unix:///run/c.sock".parse(), Ok(Runtime::Cri("/run/c.sock".into())));
+        for runtime in [Runtime::Embedded, Runtime::Cri("/run/c.sock".into()), Runtime::Fake] {
+            assert_eq!(runtime.to_string().parse(), Ok(runtime));
+        }
+        for wrong in ["", "etcd", "etcd=", "sqlite", "memory=1"] {
+            assert!(wrong.parse::<Store>().is_err(), "{wrong}");
+        }
+        for wrong in ["docker", "cri", "cri=", "fake=1"] {
+            assert!(wrong.parse::<Runtime>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn kubeconfigs_are_for_this_machine_unless_told() {
+        let server = |given: &str| Flags::try_parse_from(given.split(' ')).unwrap().kubeconfigs_server();
+        assert_eq!(server("cluster --node-ip 192.0.2.1"), "https://127.0.0.1:6443");
+        assert_eq!(server("cluster --advertise-address 192.0.2.1"), "https://192.0.2.1:6443");
+    }
+
+    #[test]
+    fn defaults_of_flags_are_those_of_the_config() {
+        let config = MachineConfig::try_from(Flags::parse_from(["cluster"])).unwrap();
+        assert_eq!(format!("{config:?}"), format!("{:?}", MachineConfig::new(host::default_data_dir())));
+    }
+
+    #[test]
+    fn every_cluster_wide_setting_has_a_flag_that_is_noticed_when_typed() {
+        let config = MachineConfig::try_from(Flags::parse_from(["cluster", "--pod-network=auto"])).unwrap();
+        assert_eq!(Vec::from_iter(&config.explicit), ["pod-network"]);
+        let settings = serde_json::json!(config.cluster);
+        let names =
+            std::collections::BTreeSet::from_iter(settings.as_object().unwrap().keys().map(String::as_str));
+        assert_eq!(names, CLUSTER_WIDE.into());
+    }
+
+    #[test]
+    fn invalid_maintenance_flags_are_refused() {
+        for wrong in
+            ["--tls-san=https://a", "--tls-san=a:6443", "--backup-interval=-1h", "--backup-recipient=age1"]
+        {
+            assert!(Flags::try_parse_from(["cluster", wrong]).is_err(), "{wrong}");
+        }
+        let config =
+            Flags::parse_from(["cluster", "--tls-san=API.example.test,2001:db8::1,*.k.test"]).config();
+        assert_eq!(config.maintenance.tls_san, ["api.example.test", "2001:db8::1", "*.k.test"]);
+    }
+
+    #[test]
+    fn the_flags_are_consistent() {
+        use clap::CommandFactory;
+        Flags::command().debug_assert();
+    }
+
+    #[test]
+    fn the_cgroup_driver_is_one_of_two() {
+        let driver = |given: &str| Flags::try_parse_from(given.split(' ')).map(|flags| flags.cgroup_driver);
+        assert_eq!(driver("cluster").expect("a default"), CgroupDriver::Cgroupfs);
+        assert_eq!(driver("cluster --cgroup-driver systemd").expect("a flag"), CgroupDriver::Systemd);
+        assert!(driver("cluster --cgroup-driver docker").is_err());
+    }
+
+    #[test]
+    fn the_folder_is_where_the_program_was_started() {
+        let folder =
+            |given: &str| Flags::try_parse_from(["cluster", "--data-dir", given]).map(|flags| flags.data_dir);
+        let here = std::env::current_dir().expect("a folder");
+        assert_eq!(folder("data").expect("a flag"), here.join("data"));
+        assert_eq!(folder("/data").expect("a flag"), PathBuf::from("/data"));
+        assert!(folder("").is_err());
+    }
+}

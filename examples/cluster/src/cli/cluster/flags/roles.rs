@@ -1,0 +1,61 @@
+//! Labels, taints and the arguments of roles.
+
+use clap::Args;
+use kube_cluster_machine::{RoleConfig, parse};
+use kube_cluster_programs::binaries::kube_apiserver;
+use kube_cluster_programs::role_arguments::{API_SERVER, CONTROLLER_MANAGER, KUBELET, PROXY, SCHEDULER};
+use serde::{Deserialize, Serialize};
+
+/// Labels, taints and the arguments of roles. They are this machine's alone.
+#[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RoleOptions {
+    /// The Kubernetes version to serve: 1.35, 1.36 or 1.37. It raises that of an existing cluster, for good [default: the
+    /// cluster's, or 1.37 for a new one].
+    #[arg(long, value_parser = |text: &str| kube_apiserver::emulated_version(text).map(|level| level.to_string()), value_name = "VERSION")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    emulated_version: Option<String>,
+    /// The most that this machine's store holds, history included, such as 16Gi. Give all control plane nodes the same [default: 8Gi].
+    #[arg(long, alias = "quota-backend-bytes", value_parser = parse::store_quota, value_name = "SIZE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    store_quota: Option<u64>,
+    /// Labels of this node, set at every start.
+    #[arg(long, value_delimiter = ',', value_parser = parse::label, value_name = "KEY=VALUE")]
+    node_label: Vec<String>,
+    /// Taints that this node is registered with.
+    #[arg(long, value_delimiter = ',', value_parser = parse::taint, value_name = "KEY[=VALUE]:EFFECT")]
+    node_taint: Vec<String>,
+    /// A flag of kube-apiserver, such as oidc-issuer-url, audit-policy-file, feature-gates or enable-admission-plugins. Repeatable.
+    #[arg(long, value_parser = |text: &str| API_SERVER.argument(text), value_name = "NAME=VALUE")]
+    kube_apiserver_arg: Vec<String>,
+    /// A flag of kube-controller-manager, such as controllers or node-monitor-grace-period. Repeatable.
+    #[arg(long, value_parser = |text: &str| CONTROLLER_MANAGER.argument(text), value_name = "NAME=VALUE")]
+    kube_controller_manager_arg: Vec<String>,
+    /// A flag of kube-scheduler, such as config or feature-gates. Repeatable.
+    #[arg(long, value_parser = |text: &str| SCHEDULER.argument(text), value_name = "NAME=VALUE")]
+    kube_scheduler_arg: Vec<String>,
+    /// A flag of the kubelet, such as max-pods, or config for a KubeletConfiguration. Repeatable.
+    #[arg(long, value_parser = |text: &str| KUBELET.argument(text), value_name = "NAME=VALUE")]
+    kubelet_arg: Vec<String>,
+    /// A flag of kube-proxy, such as nodeport-addresses or metrics-bind-address. Repeatable.
+    #[arg(long, value_parser = |text: &str| PROXY.argument(text), value_name = "NAME=VALUE")]
+    kube_proxy_arg: Vec<String>,
+}
+
+impl From<RoleOptions> for RoleConfig {
+    fn from(flags: RoleOptions) -> Self {
+        let RoleOptions {
+            emulated_version,
+            store_quota,
+            node_label,
+            node_taint,
+            kube_apiserver_arg,
+            kube_controller_manager_arg,
+            kube_scheduler_arg,
+            kubelet_arg,
+            kube_proxy_arg,
+        } = flags;
+        assign!(Self::default(); emulated_version, store_quota, node_label, node_taint, kube_apiserver_arg, kube_controller_manager_arg, kube_scheduler_arg, kubelet_arg, kube_proxy_arg)
+    }
+}

@@ -1,0 +1,82 @@
+//! The command line of the program `cluster`. It turns flags and `config.yaml` into a [`MachineConfig`](crate::machine::MachineConfig).
+
+/// Sets fields of a non-exhaustive struct to the variables of the same names.
+macro_rules! assign {
+    ($value:expr; $($field:ident),+ $(,)?) => {{
+        let mut value = $value;
+        $(value.$field = $field;)+
+        value
+    }};
+}
+
+mod command;
+mod config_file;
+mod flags;
+mod service;
+
+use std::process::ExitCode;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::{self as machine, Backends};
+use tokio_util::sync::CancellationToken;
+
+pub use command::Command;
+pub use flags::{
+    Features, Flags, KubeletFlags, MaintenanceFlags, Part, RoleOptions, SecondFamily, TypedRanges,
+};
+pub use kube_cluster_machine::{Runtime, Store};
+
+/// Runs the program `cluster`. Call it first in `main`: the process may have been started as the supervisor of a pod.
+pub fn main() -> ExitCode {
+    Runner::default().main()
+}
+
+/// The whole program `cluster`, with all its flags and subcommands, over the caller's backends.
+///
+/// ```no_run
+/// use kube_cluster::cli::cluster::Runner;
+/// use kube_cluster::machine::Backends;
+///
+/// fn main() -> std::process::ExitCode {
+///     let backends = Backends::default().cluster(|cluster| cluster.controllers(["*", "-cronjob"]));
+///     Runner::new(backends).main()
+/// }
+/// ```
+#[derive(Debug, Default)]
+pub struct Runner {
+    backends: Backends,
+}
+
+impl Runner {
+    /// `backends` apply to `cluster`, `cluster join` and `--clean`.
+    pub fn new(backends: Backends) -> Self {
+        Self { backends }
+    }
+
+    /// As [`main`].
+    pub fn main(self) -> ExitCode {
+        machine::main(|shutdown| {
+            let command =
+                config_file::parse::<Command>(std::env::args_os()).unwrap_or_else(|error| error.exit());
+            command.run_with(self.backends, shutdown)
+        })
+    }
+}
+
+/// Starts a cluster, shows what it does, and runs it until `shutdown`.
+///
+/// # Errors
+/// If a part can't start, or fails later.
+pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
+    run_with(flags, Backends::default(), shutdown).await
+}
+
+async fn run_with(flags: Flags, backends: Backends, shutdown: CancellationToken) -> Result<(), Failure> {
+    let (certificates_only, clean) = (flags.certificates_only, flags.clean);
+    let config = assign!(machine::MachineConfig::try_from(flags)?; backends);
+    match (certificates_only, clean) {
+        (true, _) => machine::write_certificates(config),
+        (false, true) => machine::clean(config).await,
+        (false, false) => machine::run(config, shutdown).await,
+    }
+}

@@ -1,0 +1,71 @@
+//! A real cluster over a store and a container runtime of your own. As root: `cargo run --example custom_platform -- DATA_DIR`.
+//!
+//! It has DNS, the ingress, network policies and the metrics API, and other machines join it with `cluster join`.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use kube_cluster::machine::{self, Backends, MachineConfig};
+use kube_cluster::wrap::{RuntimeWrapper, StoreWrapper, Wrapped, async_trait};
+use kube_node::seam::{ContainerConfig, ContainerId, Runtime, SandboxConfig, SandboxId};
+use kube_store::{Config, EmbeddedStore, Store, TxnRequest, TxnResponse};
+
+/// Counts transactions. A store from scratch implements [`Store`] instead.
+#[derive(Debug)]
+struct CountingStore {
+    inner: EmbeddedStore,
+    transactions: AtomicU64,
+}
+
+#[async_trait]
+impl StoreWrapper for CountingStore {
+    fn inner(&self) -> &dyn Store {
+        &self.inner
+    }
+
+    #[expect(clippy::print_stdout, reason = "an example shows what it does")]
+    async fn txn(&self, request: TxnRequest) -> kube_store::Result<TxnResponse> {
+        let count = self.transactions.fetch_add(1, Ordering::Relaxed) + 1;
+        if count >= 256 && count.is_power_of_two() {
+            println!("the store has had {count} transactions");
+        }
+        self.inner.txn(request).await
+    }
+}
+
+/// Gives every container the variable `PLATFORM`.
+struct BrandedRuntime(Arc<dyn Runtime>);
+
+#[async_trait]
+impl RuntimeWrapper for BrandedRuntime {
+    fn inner(&self) -> &dyn Runtime {
+        &*self.0
+    }
+
+    async fn create_container(
+        &self,
+        sandbox: &SandboxId,
+        config: &ContainerConfig,
+        sandbox_config: &SandboxConfig,
+    ) -> kube_node::Result<ContainerId> {
+        let mut config = config.clone();
+        config.envs.push(("PLATFORM".into(), "custom".into()));
+        self.0.create_container(sandbox, &config, sandbox_config).await
+    }
+}
+
+fn main() -> ExitCode {
+    machine::main(|shutdown| {
+        let mut config = MachineConfig::new(std::env::args_os().nth(1).unwrap_or("/var/lib/platform".into()));
+        config.cluster.ingress_class = vec!["platform".into()];
+        config.backends = Backends::default()
+            .store(|data_dir| async move {
+                let inner = EmbeddedStore::open(data_dir.join("objects"), Config::default()).await?;
+                Ok(Arc::new(Wrapped(CountingStore { inner, transactions: AtomicU64::new(0) }))
+                    as Arc<dyn Store>)
+            })
+            .wrap_runtime(|inner| Arc::new(Wrapped(BrandedRuntime(inner))));
+        machine::run(config, shutdown)
+    })
+}
