@@ -1,7 +1,7 @@
 //! Regular expressions, YAML, JSON and base64 as Kubernetes' Go libraries read them.
 //!
 //! Manifests, CRDs and configuration files are written against Go's behaviour, and Rust's usual crates differ from it in
-//! details that change their meaning. The crate does no I/O and writes no YAML. Go's rules for certificates are in
+//! details that change their meaning. The crate writes no files and no YAML. Go's rules for certificates are in
 //! `kube-api-dial`.
 //!
 //! ```
@@ -16,12 +16,14 @@
 //! |---|---|
 //! | [`regexp`] | `regexp` |
 //! | [`yaml`] | `sigs.k8s.io/yaml` |
+//! | [`text`] | `BOMOverride` of `golang.org/x/text`, with which kubectl reads files |
 //! | [`json`] | `null` in `encoding/json` |
 //! | [`base64`] | `StdEncoding` of `encoding/base64` |
 
 pub mod base64;
 pub mod json;
 pub mod regexp;
+pub mod text;
 pub mod yaml;
 
 #[cfg(doctest)]

@@ -87,8 +87,7 @@ pub(super) fn decrypt<R: BufRead>(
 
 /// The private keys in a file that `age-keygen` wrote.
 pub(super) fn identities(file: &Path) -> Result<Vec<Identity>> {
-    let text = std::fs::read_to_string(file).map_err(Error::at(file))?;
-    let read =
-        IdentityFile::from_buffer(text.trim_start_matches('\u{feff}').as_bytes()).map_err(Error::at(file))?;
+    let text = kube_api_compat::text::read(file).map_err(Error::at(file))?;
+    let read = IdentityFile::from_buffer(text.as_bytes()).map_err(Error::at(file))?;
     read.into_identities().map_err(|error| Error::Key(format!("{}: {error}", file.display())))
 }

@@ -35,8 +35,8 @@ impl CertificateFile {
         let mut paths: Vec<PathBuf> = files.filter(is_certificate).collect();
         paths.sort();
         let read = |path: PathBuf| {
-            let text = std::fs::read_to_string(data_dir.join(&path)).unwrap_or_default();
-            Self { certificate: Certificate::parse(text.trim_start_matches('\u{feff}')), path }
+            let text = kube_api_compat::text::read(data_dir.join(&path)).unwrap_or_default();
+            Self { certificate: Certificate::parse(&text), path }
         };
         paths.into_iter().map(read).collect()
     }

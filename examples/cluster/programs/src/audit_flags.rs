@@ -120,7 +120,7 @@ impl AuditFlags {
         let Some(path) = &self.audit_policy_file else { return Ok(None) };
         let said =
             |error: &dyn std::fmt::Display| format!("loading audit policy file: {}: {error}", path.display());
-        let text = std::fs::read_to_string(path).map_err(|error| said(&error))?;
+        let text = kube_api_compat::text::read(path).map_err(|error| said(&error))?;
         let policy = Policy::from_yaml(&text).map_err(|error| said(&error))?;
         let mut sinks: Vec<Arc<dyn AuditSink>> = Vec::new();
         if let Some(path) = &self.audit_log_path {

@@ -77,7 +77,7 @@ impl DeciderFlags {
         let path = self.authorization_policy_file.as_ref();
         let path = path.ok_or("authorization-mode ABAC's authorization policy file not passed")?;
         let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-        let lines = std::fs::read_to_string(path).map_err(|error| named(&error))?;
+        let lines = kube_api_compat::text::read(path).map_err(|error| named(&error))?;
         let policy: Arc<dyn Authorizer> =
             Arc::new(AbacAuthorizer::from_lines(&lines).map_err(|error| named(&error))?);
         Ok(policy.into())

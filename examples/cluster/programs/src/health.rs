@@ -193,7 +193,7 @@ impl Endpoint {
     fn identity(&self) -> Result<(Identity, String), Failure> {
         if let Some((cert, key)) = &self.identity {
             let read = |path: &PathBuf| {
-                std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
+                kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
             };
             let identity = Identity { cert_pem: read(cert)?, key_pem: read(key)? };
             let ca = identity.cert_pem.clone();

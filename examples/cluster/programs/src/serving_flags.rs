@@ -79,9 +79,9 @@ impl ServingFlags {
         let whether: Client = client::from_kubeconfig(authorization).await?;
         let who = client::from_kubeconfig(authentication).await?;
         let authority = match &self.client_ca_file {
-            Some(path) => {
-                Some(std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?)
-            }
+            Some(path) => Some(
+                kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?,
+            ),
             None => told(&who).await,
         };
         let gate = Gate::new(who, whether);

@@ -94,7 +94,7 @@ struct OidcFlags {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path).map_err(|error| in_file(path, &error))
+    kube_api_compat::text::read(path).map_err(|error| in_file(path, &error))
 }
 
 fn in_file(path: &Path, error: &dyn std::fmt::Display) -> Failure {

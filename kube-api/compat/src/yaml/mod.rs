@@ -19,7 +19,6 @@ mod scalar;
 #[cfg(test)]
 mod tests;
 
-use std::borrow::Cow;
 use std::fmt;
 
 use serde::de::{DeserializeOwned, Deserializer};
@@ -63,17 +62,7 @@ impl Document {
     /// # Errors
     /// As that, and for any other encoding.
     pub fn from_slice(bytes: &[u8]) -> Result<Self, Error> {
-        let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-            char::decode_utf16(rest.as_chunks().0.iter().map(|pair| unit(*pair)))
-                .collect::<Result<_, _>>()
-                .ok()
-        };
-        let text: Option<Cow<'_, str>> = match bytes {
-            [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-            [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-            _ => str::from_utf8(bytes).ok().map(Cow::Borrowed),
-        };
-        Self::parse(&text.ok_or_else(|| Error::new(0, "invalid UTF-8"))?)
+        Self::parse(&crate::text::decode(bytes).map_err(|_| Error::new(0, "invalid UTF-8"))?)
     }
 
     /// Parses all documents of a text that are not empty.

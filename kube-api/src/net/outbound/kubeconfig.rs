@@ -26,7 +26,7 @@ impl Target {
     /// The server of the current context, which the caller shows the credentials of its user.
     pub(crate) fn of_kubeconfig(path: &Path) -> Result<Self, String> {
         let failed = |error: String| format!("{}: {error}", path.display());
-        let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
+        let text = kube_api_compat::text::read(path).map_err(|error| failed(error.to_string()))?;
         let folder = path.parent().map(Path::to_owned).unwrap_or_default();
         Self::of_text(&text, folder).map_err(failed)
     }
@@ -78,7 +78,7 @@ impl Part<'_> {
             return Ok(None);
         }
         let path = self.folder.join(path);
-        std::fs::read_to_string(&path).map(Some).map_err(|error| format!("{}: {error}", path.display()))
+        kube_api_compat::text::read(&path).map(Some).map_err(|error| format!("{}: {error}", path.display()))
     }
 
     /// A PEM text that stands there or in a file.

@@ -36,8 +36,7 @@ type Listeners = (watch::Sender<Arc<rustls::ServerConfig>>, watch::Sender<Arc<st
 type Served = (Arc<rustls::ServerConfig>, Option<FrontProxies>);
 
 pub(super) fn read(path: &Path) -> Result<String, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn authority([_, _, client_ca, _]: &Texts) -> Arc<str> {

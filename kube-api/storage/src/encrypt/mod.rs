@@ -171,7 +171,7 @@ async fn follow(shared: Weak<Shared>, interval: Duration) {
 
 async fn read(path: &PathBuf) -> Result<(Vec<u8>, Hash)> {
     let shown = path.display().to_string();
-    let text = tokio::fs::read(path).await.map_err(|error| {
+    let text = tokio::fs::read(path).await.map(kube_api_compat::text::to_utf8).map_err(|error| {
         Error::bad_request(format!("error reading encryption provider configuration file {shown:?}: {error}"))
     })?;
     if text.is_empty() {

@@ -26,7 +26,8 @@ pub struct Watched {
 impl Watched {
     /// Reads a file, which is the configuration of `subject`.
     pub fn open(path: PathBuf, subject: &'static str) -> Result<Self, String> {
-        let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let text =
+            kube_api_compat::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         let reloads = Arc::new(Reloads::new(subject, text.as_bytes()));
         Ok(Self { path, text, reloads })
     }
@@ -54,7 +55,7 @@ impl Watched {
         loop {
             tokio::time::sleep(EVERY).await;
             let Some(target) = target.upgrade() else { return };
-            match tokio::fs::read_to_string(&self.path).await {
+            match tokio::fs::read(&self.path).await.and_then(kube_api_compat::text::decode) {
                 Ok(text) if text == self.text => is_gone = false,
                 Ok(text) => {
                     self.note(take(&target, &text), &text);

@@ -98,12 +98,13 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 fn document(path: &Path) -> Result<Document, String> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let file = File::open(path).map_err(|error| error.to_string())?;
-    file.take(LONGEST + 1).read_to_string(&mut text).map_err(|error| error.to_string())?;
-    if text.len() as u64 > LONGEST {
+    file.take(LONGEST + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    if bytes.len() as u64 > LONGEST {
         return Err(format!("larger than {LONGEST} bytes"));
     }
+    let text = kube_api_compat::text::decode(bytes).map_err(|error| error.to_string())?;
     if path.extension().is_some_and(|end| end == "json") {
         return kube_api_compat::json::from_slice(text.as_bytes()).map_err(|error| error.to_string());
     }

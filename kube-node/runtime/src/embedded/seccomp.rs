@@ -99,10 +99,10 @@ fn read(path: &Path) -> Result<String, String> {
     if !meta.is_file() || meta.len() > LARGEST {
         return Err(failed(&format_args!("not a file of at most {LARGEST} bytes")));
     }
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let file = File::open(path).map_err(|error| failed(&error))?;
-    file.take(LARGEST).read_to_string(&mut text).map_err(|error| failed(&error))?;
-    Ok(text)
+    file.take(LARGEST).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
+    kube_api_compat::text::decode(bytes).map_err(|error| failed(&error))
 }
 
 impl Profile {

@@ -153,7 +153,8 @@ fn files_are_read_as_people_save_them() {
     fs::create_dir(folder.path().join("d.yaml")).unwrap();
     let texts = texts::read(folder.path()).unwrap();
     let at = |name: &str| folder.path().join(name);
-    let expected = [(at("dos.yaml"), Ok(WEB.to_owned())), (at("latin.yaml"), Err("not UTF-8".to_owned()))];
+    let refusal = "line 1: invalid UTF-8; save the file as UTF-8".to_owned();
+    let expected = [(at("dos.yaml"), Ok(WEB.to_owned())), (at("latin.yaml"), Err(refusal))];
     assert_eq!(texts, Texts::from(expected));
     assert_eq!(texts::read(&at("dos.yaml")).unwrap().len(), 1, "a file by itself");
     assert!(texts::read(&at("none")).unwrap().is_empty());

@@ -50,7 +50,6 @@ fn text(path: &Path) -> Result<String, String> {
     if bytes.len() as u64 > MAX_MANIFEST {
         return Err(format!("larger than {MAX_MANIFEST} bytes"));
     }
-    let text = String::from_utf8(bytes).map_err(|_| "not UTF-8".to_owned())?;
-    // As Windows writes them.
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+    let text = kube_api_compat::text::decode(bytes).map_err(|error| error.to_string())?;
+    Ok(text.replace("\r\n", "\n"))
 }

@@ -78,8 +78,8 @@ pub(super) fn read(path: &Path) -> Result<Vec<Provider>, String> {
     let mut providers: Vec<Provider> = Vec::new();
     for file in files(path).map_err(|error| format!("{}: {error}", path.display()))? {
         let named = |cause: String| format!("{}: {cause}", file.display());
-        for provider in
-            parse(&fs::read_to_string(&file).map_err(|error| named(error.to_string()))?).map_err(named)?
+        for provider in parse(&kube_api_compat::text::read(&file).map_err(|error| named(error.to_string()))?)
+            .map_err(named)?
         {
             if providers.iter().any(|other| other.name == provider.name) {
                 return Err(named(format!("duplicate provider name {:?}", provider.name)));

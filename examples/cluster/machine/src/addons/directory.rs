@@ -59,7 +59,7 @@ pub(super) fn objects(path: &Path) -> Result<Vec<Value>, Failure> {
     if !fs::metadata(path).map(|file| file.is_file() && file.len() <= MAX_FILE_BYTES)? {
         return Err(format!("not a regular file of at most {} MiB", MAX_FILE_BYTES >> 20).into());
     }
-    parse(&fs::read_to_string(path)?)
+    parse(&kube_api_compat::text::read(path)?)
 }
 
 /// Errors show no lines of the file, which may hold Secrets.

@@ -172,7 +172,7 @@ fn variable(name: &str) -> Option<String> {
 fn read(path: &Path) -> Result<String, Failure> {
     let beside = || Some(Path::new(&variable(PKI_VARIABLE)?).join(path.strip_prefix(PKI).ok()?));
     let path = if path.exists() { path.to_owned() } else { beside().unwrap_or_else(|| path.to_owned()) };
-    std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()).into())
+    kube_api_compat::text::read(&path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
 impl Flags {

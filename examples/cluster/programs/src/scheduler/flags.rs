@@ -104,7 +104,7 @@ impl Flags {
         let registry = self.with_gates(plugins)?;
         let mut settings = match &self.config {
             Some(path) => {
-                let text = std::fs::read_to_string(path)
+                let text = kube_api_compat::text::read(path)
                     .map_err(|error| format!("open {}: {error}", path.display()))?;
                 Settings::from_yaml(&text, &registry)?
             }

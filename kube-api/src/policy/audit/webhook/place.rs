@@ -38,7 +38,8 @@ fn part(dir: &Path, of: &Value, key: &str) -> Result<Option<Vec<u8>>, String> {
     if file.is_empty() {
         return Ok(None);
     }
-    std::fs::read(dir.join(file)).map(Some).map_err(|error| format!("unable to read {key} {file}: {error}"))
+    let contents = std::fs::read(dir.join(file)).map(kube_api_compat::text::to_utf8);
+    contents.map(Some).map_err(|error| format!("unable to read {key} {file}: {error}"))
 }
 
 /// The entry of a list by its name.
@@ -52,8 +53,8 @@ impl Place {
     /// The server of the current context.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
         let said = |error: String| format!("{}: {error}", path.display());
-        let bytes = std::fs::read(path).map_err(|error| said(error.to_string()))?;
-        let config = decode(&bytes, MediaType::Yaml).map_err(|error| said(error.to_string()))?.value;
+        let text = kube_api_compat::text::read(path).map_err(|error| said(error.to_string()))?;
+        let config = decode(text.as_bytes(), MediaType::Yaml).map_err(|error| said(error.to_string()))?.value;
         let dir = path.parent().unwrap_or(Path::new(""));
         Self::new(&config, dir).map_err(said)
     }
@@ -83,7 +84,7 @@ fn authorization(user: &Value, dir: &Path) -> Result<Option<HeaderValue>, String
     } else if !token.is_empty() {
         format!("Bearer {token}")
     } else if !file.is_empty() {
-        let read = std::fs::read_to_string(dir.join(file));
+        let read = kube_api_compat::text::read(dir.join(file));
         format!(
             "Bearer {}",
             read.map_err(|error| format!("unable to read tokenFile {file}: {error}"))?.trim()

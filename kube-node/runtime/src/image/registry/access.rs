@@ -62,7 +62,7 @@ impl RegistryAccess {
     fn read(&self) -> Result<Registries> {
         let Some(path) = &self.registries_file else { return Ok(Registries::default()) };
         match fs::metadata(path)
-            .and_then(|meta| (meta.len() <= MAX_FILE).then(|| fs::read_to_string(path)).transpose())
+            .and_then(|meta| (meta.len() <= MAX_FILE).then(|| kube_api_compat::text::read(path)).transpose())
         {
             Ok(Some(text)) => Registries::parse(&text).map_err(|cause| self.invalid(&cause)),
             Ok(None) => Err(self.invalid(&format!("larger than {MAX_FILE} bytes"))),

@@ -121,7 +121,11 @@ fn json_web_tokens(flags: &TokenFlags) -> Result<Arc<JsonWebTokens>, Failure> {
     if !unknown.is_empty() {
         tracing::warn!(keys = ?unknown, "unknown JWT options");
     }
-    let read = |file: &PathBuf| std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()));
+    let read = |file: &PathBuf| {
+        std::fs::read(file)
+            .map(kube_api_compat::text::to_utf8)
+            .map_err(|error| format!("{}: {error}", file.display()))
+    };
     let private = flags.private_key.as_ref().map(read).transpose()?;
     let public = flags.public_key.as_ref().map(read).transpose()?;
     Ok(Arc::new(JsonWebTokens::new(method, private.as_deref(), public.as_deref(), *ttl)?))

@@ -129,17 +129,21 @@ fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, Failu
 
 /// A certificate with those that vouch for it, and its key.
 fn load((chain, key): &Pair) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
-    let pem = PrivateKeyDer::from_pem_file(key).map_err(|e| told(key, &e))?;
+    let pem = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|e| told(key, &e))?;
     Ok((certificates(chain)?, pem))
 }
 
 /// The lists of a file, in PEM, or one in DER, as etcd takes it. What is neither is refused when the list is used: taken for no
 /// list at all, it would let in whom it names.
 fn revocations(file: &std::path::Path) -> Result<Vec<CertificateRevocationListDer<'static>>, Failure> {
-    let bytes = std::fs::read(file).map_err(|e| told(file, &e))?;
+    let bytes = read(file)?;
     let lists = CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
     let lists = lists.map_err(|e| told(file, &e))?;
     Ok(if lists.is_empty() { vec![bytes.into()] } else { lists })
+}
+
+fn read(file: &std::path::Path) -> Result<Vec<u8>, Failure> {
+    std::fs::read(file).map(kube_api_compat::text::to_utf8).map_err(|e| told(file, &e))
 }
 
 fn told(file: &std::path::Path, error: &dyn std::fmt::Display) -> Failure {
@@ -147,8 +151,8 @@ fn told(file: &std::path::Path, error: &dyn std::fmt::Display) -> Failure {
 }
 
 fn certificates(file: &std::path::Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let all = CertificateDer::pem_file_iter(file).map_err(|e| told(file, &e))?;
-    let all = all.collect::<Result<Vec<_>, _>>().map_err(|e| told(file, &e))?;
+    let all = CertificateDer::pem_slice_iter(&read(file)?).collect::<Result<Vec<_>, _>>();
+    let all = all.map_err(|e| told(file, &e))?;
     if all.is_empty() { Err(told(file, &"no certificate")) } else { Ok(all) }
 }
 

@@ -66,7 +66,7 @@ struct Exemptions {
 
 fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Failure> {
     let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let text = std::fs::read(path).map_err(|error| named(&error))?;
+    let text = std::fs::read(path).map(kube_api_compat::text::to_utf8).map_err(|error| named(&error))?;
     let read = decode(&text, MediaType::Yaml).map_err(|error| named(&error))?;
     Ok(serde_json::from_value(read.value).map_err(|error| named(&error))?)
 }

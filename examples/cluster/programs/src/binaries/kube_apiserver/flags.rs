@@ -106,7 +106,7 @@ pub(crate) struct Flags {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()).into())
+    kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
 impl Flags {

@@ -1,6 +1,5 @@
 //! What the command line says.
 
-use std::fs::read_to_string;
 use std::path::PathBuf;
 
 use clap::{ArgAction, Parser};
@@ -73,7 +72,8 @@ impl Flags {
         runtime: &Handle,
     ) -> Result<ControllerManager, Failure> {
         let _within = runtime.enter();
-        let root_ca = self.root_ca_file.as_ref().map(read_to_string).transpose()?.unwrap_or_default();
+        let root_ca =
+            self.root_ca_file.as_ref().map(kube_api_compat::text::read).transpose()?.unwrap_or_default();
         let (client, config) =
             (multiplex::client(cluster.clone())?, Config { root_ca, ..self.settings.config()? });
         let mut manager = ControllerManager::new(client.clone(), config).evicting(self.settings.rates());

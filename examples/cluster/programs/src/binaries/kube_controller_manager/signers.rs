@@ -1,6 +1,5 @@
 //! What the command line says about the signing of certificates.
 
-use std::fs::read_to_string;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
@@ -83,7 +82,7 @@ impl Signers {
     }
 
     fn authority(&self, flag: &str, files: Files<'_>) -> Result<Option<Authority>, Failure> {
-        let read = |path: &str| read_to_string(path).map_err(|error| format!("{path}: {error}"));
+        let read = |path: &str| kube_api_compat::text::read(path).map_err(|error| format!("{path}: {error}"));
         match files.map(|path| path.as_deref().filter(|path| !path.is_empty())) {
             [None, None] => Ok(None),
             [Some(cert), Some(key)] => Ok(Some(

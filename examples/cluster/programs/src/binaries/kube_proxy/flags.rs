@@ -110,9 +110,8 @@ impl Flags {
     /// What the file says, or the flags without one.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
         let text = match &self.config {
-            Some(path) => {
-                std::fs::read_to_string(path).map_err(|error| format!("open {}: {error}", path.display()))?
-            }
+            Some(path) => kube_api_compat::text::read(path)
+                .map_err(|error| format!("open {}: {error}", path.display()))?,
             None => self.document.to_json(),
         };
         let mut settings = Settings::from_yaml(&text)?;

@@ -121,7 +121,7 @@ impl Flags {
     /// File and flags are read together as one line. An error that the file alone has too gets its line there.
     fn located(&self, error: &str) -> String {
         let Some((before, cause)) = error.split_once("line 1: ") else { return error.to_owned() };
-        let text = self.config.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
+        let text = self.config.as_ref().and_then(|path| kube_api_compat::text::read(path).ok());
         let own = text.and_then(|text| Settings::from_yaml(&text).err()).map(|error| error.to_string());
         own.filter(|own| own.ends_with(cause)).unwrap_or_else(|| format!("{before}{cause}"))
     }
@@ -139,7 +139,8 @@ impl Flags {
 }
 
 pub(super) fn document(path: &Path) -> Result<Value, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| format!("open {}: {error}", path.display()))?;
+    let text =
+        kube_api_compat::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))?;
     let document: Value =
         kube_api_compat::yaml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
     if !document.is_object() {

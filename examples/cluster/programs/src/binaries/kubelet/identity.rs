@@ -66,5 +66,5 @@ pub(crate) async fn listen(
 /// The content of a file that `flag` or the configuration file names.
 fn read(file: Option<&Path>, flag: &str) -> Result<String, Failure> {
     let file = file.ok_or_else(|| format!("the kubelet API needs {flag}"))?;
-    Ok(std::fs::read_to_string(file).map_err(|error| format!("open {}: {error}", file.display()))?)
+    Ok(kube_api_compat::text::read(file).map_err(|error| format!("open {}: {error}", file.display()))?)
 }

@@ -14,7 +14,7 @@ type Found = Vec<(Flag, String, String)>;
 
 /// The values in a file, with their flags; keys that are none are told, as etcd does not.
 pub(super) fn values(path: &str, notes: &mut Vec<String>) -> Result<Found, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| match error.kind() {
+    let text = kube_api_compat::text::read(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => format!("open {path}: no such file or directory"),
         _ => format!("open {path}: {error}"),
     })?;
