@@ -370,7 +370,11 @@ impl Agent {
         let mut source = Manifests { config, clock, events, given, known: Default::default() };
         let (statics, mut manifests) = watch::channel(source.look().await);
         // Before the API server is asked: a static pod may be what brings it up, and a mirror without its pod would be deleted.
-        dispatcher.statics(manifests.borrow_and_update().clone());
+        let first = manifests.borrow_and_update().clone();
+        if let Some(Err(error)) = shutdown.run_until_cancelled(dispatcher.stop_predecessors(&first)).await {
+            tracing::warn!(%error, "failed to look for earlier versions of static pods");
+        }
+        dispatcher.statics(first);
         let serving =
             async { together!(self.dispatch(&mut dispatcher, manifests, ordered), source.follow(statics)) };
         shutdown.run_until_cancelled(serving).await;

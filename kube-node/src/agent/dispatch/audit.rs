@@ -8,12 +8,18 @@ use tokio::time::Instant;
 use super::Dispatcher;
 use crate::{
     Files, Result,
-    agent::logs,
+    agent::{logs, manifest::Statics, mirrors::name_of},
     ledger::{Survey, Uids},
-    pod::{mirror::SOURCE, names},
+    pod::{
+        mirror::{SOURCE, is_static},
+        names,
+    },
     seam::{ContainerFilter, PodRef, SandboxFilter, SandboxState, SandboxStatus},
     worker::Latest,
 };
+
+/// The manifest that had the real grace period is gone.
+const PREDECESSOR_GRACE_SECONDS: i64 = 10;
 
 impl Dispatcher {
     /// Gives everything of this kubelet's that no pod owns to workers that clean up.
@@ -35,6 +41,32 @@ impl Dispatcher {
             }
         }
         self.serve_waiting();
+        Ok(())
+    }
+
+    /// Stops the static pods whose manifests changed while no kubelet ran. Their successors, which may need the same ports and files,
+    /// wait for that. An audit would be too late: it needs the API server.
+    pub(in crate::agent) async fn stop_predecessors(&mut self, wanted: &Statics) -> Result<()> {
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let mut survey = self.context.ledger.survey().await?;
+        survey.unclaimed = self.unclaimed.clone().unwrap_or_default();
+        let own = self.in_runtime(&survey).await?;
+        for sandbox in self.context.runtime.sandboxes(&SandboxFilter::default()).await? {
+            let (uid, mut pod) = (sandbox.pod.uid.clone(), stray(sandbox.pod));
+            pod.metadata.annotations = sandbox
+                .annotations
+                .get_key_value(SOURCE)
+                .map(|(key, value)| [(key.clone(), value.clone())].into());
+            pod.metadata.deletion_grace_period_seconds = Some(PREDECESSOR_GRACE_SECONDS);
+            let is_replaced = wanted
+                .get(&name_of(&pod))
+                .is_some_and(|successor| successor.metadata.uid != pod.metadata.uid);
+            if is_replaced && is_static(&pod) && own.contains_key(&uid) && !self.workers.contains_key(&uid) {
+                self.spawn(&uid, &Arc::new(pod), Latest::Gone(self.context.clock.now()));
+            }
+        }
         Ok(())
     }
 

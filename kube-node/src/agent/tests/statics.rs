@@ -205,6 +205,27 @@ fn write_probed(folder: &tempfile::TempDir) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn manifest_changed_between_two_kubelets_stops_the_old_pod_first() {
+    let (cluster, folder) = cluster();
+    cluster.runtime.script("etcd:1", Script { stop_takes: Duration::from_secs(5), ..Script::default() });
+    write(&folder, "etcd:1");
+    let (end, task) = cluster.start_with(config(&folder), Vec::new());
+    cluster.ready_mirror("etcd:1").await;
+    end.cancel();
+    task.await.expect("the agent ends");
+    write(&folder, "etcd:2");
+    let _outage = cluster.api.outage.write().await;
+    cluster.start_with(config(&folder), Vec::new());
+    for _ in 0..300 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        assert!(
+            cluster.containers().await.iter().filter(|c| c.state == ContainerState::Running).count() <= 1
+        );
+    }
+    assert_eq!(cluster.images().await, ["etcd:2"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_mirror_stays_ready_when_the_kubelet_restarts() {
     let (cluster, folder) = cluster();
     write_probed(&folder);
