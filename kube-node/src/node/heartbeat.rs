@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::StreamExt;
 use ipnet::IpNet;
-use k8s_openapi::api::core::v1::{Node, NodeSpec, NodeStatus};
+use k8s_openapi::api::core::v1::{Node, NodeStatus};
 use kube::{
     Api, Client,
     api::{Patch, PatchParams, PostParams},
@@ -22,6 +22,7 @@ use super::{
     lease::timed_out,
     machine::Machine,
     object::{self, Conditions, Measured},
+    pod_cidrs,
 };
 use crate::{
     Clock, Result,
@@ -51,8 +52,22 @@ pub(crate) struct Heartbeat {
     pub(crate) attached: Attached,
     /// Becomes true once the node is registered and Ready.
     pub(crate) ready: watch::Sender<bool>,
-    /// Is told when the node is heard again after a gap.
+    /// Is told when the node is heard again after a gap, or the cluster has lost it.
     pub(crate) returned: watch::Sender<()>,
+}
+
+/// The Node, as its watch last showed it.
+#[derive(Default)]
+struct Watched {
+    uid: watch::Sender<Option<String>>,
+    conditions: watch::Sender<Conditions>,
+    pod_cidrs: watch::Sender<Vec<IpNet>>,
+}
+
+fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    if *sender.borrow() != value {
+        sender.send_replace(value);
+    }
 }
 
 impl Heartbeat {
@@ -62,9 +77,11 @@ impl Heartbeat {
 
     /// Runs until shutdown.
     pub(crate) async fn run(self, shutdown: CancellationToken) {
-        let live = watch::Sender::default();
-        let status = self.keep_status(self.returned.subscribe(), live.subscribe());
-        let all = async { tokio::join!(status, self.keep_lease(), self.follow(&live)) };
+        let watched = Watched::default();
+        let status = self.keep_status(self.returned.subscribe(), watched.conditions.subscribe());
+        let lease = self.keep_lease(watched.uid.subscribe());
+        let cidrs = self.sync_pod_cidrs(watched.pod_cidrs.subscribe());
+        let all = async { tokio::join!(status, lease, self.follow(&watched), cidrs) };
         let _ = shutdown.run_until_cancelled(all).await;
     }
 
@@ -224,44 +241,52 @@ impl Heartbeat {
     }
 
     /// Follows what others say of the node: its pod CIDRs, and what it has that only they know of.
-    async fn follow(&self, live: &watch::Sender<Conditions>) {
+    async fn follow(&self, watched: &Watched) {
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name));
         let mut events =
             source.fields(format!("metadata.name={}", self.config.node_name)).events(decode::<Node>);
-        let mut told = Vec::new();
+        let mut is_missing = false;
         while let Some(event) = events.next().await {
             let (spec, status) = match event {
                 Event::Applied(node) => {
                     self.attached.hear(&node);
-                    live.send_replace(node.status.as_ref().map(object::own_conditions).unwrap_or_default());
+                    publish(&watched.uid, node.metadata.uid);
+                    watched
+                        .conditions
+                        .send_replace(node.status.as_ref().map(object::own_conditions).unwrap_or_default());
                     (node.spec.unwrap_or_default(), node.status)
                 }
                 // One that makes no sense elsewhere has its ranges all the same.
                 Event::Unreadable(node) => (node.part("spec"), None),
+                Event::Begun => {
+                    is_missing = watched.uid.borrow().is_some();
+                    continue;
+                }
+                // The store was restored from before the node joined. Until it registers again, its pod CIDRs are free for others.
+                Event::Listed(_) if is_missing => {
+                    self.returned.send_replace(());
+                    continue;
+                }
                 _ => continue,
             };
-            self.pass_on_cidrs(spec, &mut told).await;
-            if let Some(patch) =
-                status.as_ref().and_then(|status| object::advertised(status, &self.devices.amounts()))
-            {
-                let (name, params) = (&self.config.node_name, PatchParams::default());
-                if let Err(error) = self.nodes().patch_status(name, &params, &Patch::Merge(&patch)).await {
-                    tracing::warn!(%error, "failed to report extended resources");
-                }
+            is_missing = false;
+            let cidrs = pod_cidrs::of(spec);
+            if !cidrs.is_empty() {
+                publish(&watched.pod_cidrs, cidrs);
             }
+            self.advertise(status).await;
         }
     }
 
-    /// Tells the runtime the node's pod CIDRs, unless it knows.
-    async fn pass_on_cidrs(&self, spec: NodeSpec, told: &mut Vec<IpNet>) {
-        let texts = spec.pod_cidrs.unwrap_or_else(|| spec.pod_cidr.into_iter().collect());
-        let cidrs: Vec<IpNet> = texts.iter().filter_map(|text| text.parse().ok()).collect();
-        if cidrs.is_empty() || cidrs == *told {
+    /// Makes the extended resources that others have given the node allocatable.
+    async fn advertise(&self, status: Option<NodeStatus>) {
+        let Some(patch) = status.and_then(|status| object::advertised(&status, &self.devices.amounts()))
+        else {
             return;
-        }
-        match self.runtime.set_pod_cidrs(&cidrs).await {
-            Ok(()) => *told = cidrs,
-            Err(error) => tracing::warn!(%error, "failed to set the pod CIDRs"),
+        };
+        let (name, params) = (&self.config.node_name, PatchParams::default());
+        if let Err(error) = self.nodes().patch_status(name, &params, &Patch::Merge(&patch)).await {
+            tracing::warn!(%error, "failed to report extended resources");
         }
     }
 }

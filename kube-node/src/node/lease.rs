@@ -9,6 +9,7 @@ use kube::{
     api::{ObjectMeta, Patch, PatchParams, PostParams},
 };
 use serde_json::json;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Heartbeat;
@@ -18,9 +19,13 @@ const NAMESPACE: &str = "kube-node-lease";
 
 impl Heartbeat {
     /// Renews the Lease for ever. After a gap the node may have been marked unreachable, and its watch may be dead: `returned` is told.
-    pub(super) async fn keep_lease(&self) {
+    pub(super) async fn keep_lease(&self, node_uid: watch::Receiver<Option<String>>) {
         let (period, mut owner, mut renewed) = (self.config.lease_renew, None, None::<Instant>);
         loop {
+            // The garbage collector deletes a Lease that names an earlier Node of this name.
+            owner.take_if(|owner: &mut OwnerReference| {
+                node_uid.borrow().as_ref().is_some_and(|uid| *uid != owner.uid)
+            });
             // TCP would retransmit a lost request only after as long again as the outage has lasted.
             let result = timeout(period / 2, self.renew(&mut owner)).await;
             if let Err(error) = result.unwrap_or_else(|_| Err(timed_out())) {

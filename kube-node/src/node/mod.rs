@@ -6,6 +6,7 @@ mod heartbeat;
 mod lease;
 mod machine;
 mod object;
+mod pod_cidrs;
 mod pressure;
 #[cfg(test)]
 mod tests;

@@ -149,6 +149,15 @@ impl FakeApi {
         self.change(key, Some(object))
     }
 
+    /// Loses a cluster-scoped object as a restore does: its watches expire, and hear of no deletion.
+    pub(crate) fn restore_without(&self, resource: &str, name: &str) {
+        let (mut state, key) = (self.state.lock(), (resource.to_owned(), String::new(), name.to_owned()));
+        state.objects.remove(&key);
+        let expired = json!({"kind": "Status", "status": "Failure", "code": 410, "reason": "Expired", "message": "too old"});
+        state.log.push(("ERROR", key, expired));
+        self.length.send_replace(state.log.len());
+    }
+
     /// Deletes a pod as kubectl does.
     pub(crate) fn delete(&self, name: &str, grace: i64) {
         let key = ("pods".to_owned(), "default".to_owned(), name.to_owned());

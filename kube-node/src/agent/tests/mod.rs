@@ -11,6 +11,7 @@ mod malformed;
 mod ownership;
 mod panics;
 mod private_images;
+mod registration;
 mod replacing;
 mod resizing;
 mod rest;
