@@ -6,11 +6,11 @@ use std::path::Path;
 use jiff::{Timestamp, ToSpan, tz::TimeZone};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
 };
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::certificate::blocks;
+use super::certificate::{blocks, public_keys};
 use super::{Certificate, PkiError, is_signed_by};
 
 /// How long an identity is valid, and how long before its end it is renewed.
@@ -119,7 +119,7 @@ impl Authority {
     pub(super) fn load(path: &Path, cert_pem: String, key_pem: Option<String>) -> Result<Self, PkiError> {
         let malformed = || PkiError::Malformed { path: path.into(), wanted: "a certificate authority" };
         let issuer = key_pem.map(|key_pem| {
-            let key = KeyPair::from_pem(&key_pem);
+            let key = key_of(&cert_pem, &key_pem).map_or_else(|| KeyPair::from_pem(&key_pem), Ok);
             key.and_then(|key| Issuer::from_ca_cert_pem(&cert_pem, key)).map_err(|_| malformed())
         });
         let issuer = issuer.transpose()?;
@@ -217,6 +217,13 @@ fn midnight(now: Timestamp, days: i64) -> time::OffsetDateTime {
 
 pub(super) fn parse_pem(pem: &str) -> Option<Vec<u8>> {
     x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok().map(|(_, pem)| pem.contents)
+}
+
+/// The key of the first certificate. After an interrupted [`Rotation::switch`](super::Rotation::switch) that is not the first key.
+fn key_of(cert_pem: &str, keys_pem: &str) -> Option<KeyPair> {
+    let public = public_keys(cert_pem).into_iter().next()?;
+    let mut keys = blocks(keys_pem).into_iter().filter_map(|key| KeyPair::from_pem(&key).ok());
+    keys.find(|key| key.subject_public_key_info() == public)
 }
 
 fn subject_of(leaf: &X509Certificate<'_>) -> Option<Subject> {

@@ -16,7 +16,8 @@ const FILE: &str = "rotation.json";
 ///
 /// Each file holds a list whose first entry signs and of which all are trusted. [`Rotation::trust`] appends the new entries,
 /// [`Rotation::switch`] moves them to the front, and [`Rotation::finish`] drops the old ones. Every machine that shares the keys has
-/// to take one step before any takes the next. A step that was interrupted can be repeated.
+/// to take one step before any takes the next. A step that was interrupted can be repeated. Before the second step, [`Rotation::abort`]
+/// undoes the first.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rotation {
@@ -32,6 +33,15 @@ pub enum RotationStep {
     Trusted,
     /// Both keys are trusted, and the new one signs.
     Switched,
+}
+
+/// Where a new entry is in its file, in the order of the steps.
+#[derive(PartialEq, PartialOrd)]
+enum Place {
+    Absent,
+    Trusted,
+    Signing,
+    Alone,
 }
 
 impl fmt::Debug for Rotation {
@@ -77,16 +87,38 @@ impl Rotation {
         Ok(Some(RotationStep::Switched))
     }
 
+    /// The step that was interrupted in `dir`, and has to be repeated. An interrupted [`abort`](Self::abort) looks like an interrupted
+    /// first step.
+    ///
+    /// # Errors
+    /// [`PkiError`], naming the file.
+    pub fn interrupted(dir: &Path) -> Result<Option<RotationStep>, PkiError> {
+        let Some(rotation) = Self::read(dir)? else { return Ok(None) };
+        let places = rotation.places(dir)?;
+        Ok(match places.contains(&Place::Signing) {
+            true => places.iter().any(|place| *place < Place::Signing).then_some(RotationStep::Switched),
+            false => places.contains(&Place::Absent).then_some(RotationStep::Trusted),
+        })
+    }
+
+    /// Checks that [`trust`](Self::trust) would accept these keys, and changes nothing.
+    ///
+    /// # Errors
+    /// As `trust`.
+    pub fn validate(&self, dir: &Path) -> Result<(), PkiError> {
+        if Self::read(dir)?.is_some_and(|other| other != *self) {
+            return Err(refusal(&dir.join(FILE), "holds another rotation: finish or abort that first"));
+        }
+        self.files.iter().try_for_each(|(file, new)| check(dir, file, new))
+    }
+
     /// The first step: `dir` trusts the new keys beside the old ones.
     ///
     /// # Errors
     /// [`PkiError::Rotation`] if another rotation is in progress, or a CA is not [managed](Certificate::is_managed).
     pub fn trust(&self, dir: &Path) -> Result<(), PkiError> {
         let _lock = files::lock(dir)?;
-        if Self::read(dir)?.is_some_and(|other| other != *self) {
-            return Err(refusal(&dir.join(FILE), "holds another rotation: finish that first"));
-        }
-        self.files.iter().try_for_each(|(file, new)| check(dir, file, new))?;
+        self.validate(dir)?;
         files::write_secret(&dir.join(FILE), &serde_json::json!(self).to_string())?;
         self.edit(dir, |list, new| list.extend((!list.contains(new)).then(|| new.clone())))
     }
@@ -115,6 +147,37 @@ impl Rotation {
         }
         rotation.edit(dir, |list, _| list.truncate(1))?;
         files::remove(&dir.join(FILE))
+    }
+
+    /// Undoes the first step: the new keys are deleted. No other machine that shares the keys may have taken the second step.
+    ///
+    /// # Errors
+    /// [`PkiError::Rotation`] before the first step, and once the second has begun.
+    pub fn abort(dir: &Path) -> Result<(), PkiError> {
+        let _lock = files::lock(dir)?;
+        let rotation = Self::in_progress(dir)?;
+        if rotation.places(dir)?.contains(&Place::Signing) {
+            return Err(refusal(&dir.join(FILE), "holds keys that sign already: finish the rotation"));
+        }
+        rotation.edit(dir, |list, new| {
+            if list.len() > 1 {
+                list.retain(|entry| entry != new);
+            }
+        })?;
+        files::remove(&dir.join(FILE))
+    }
+
+    fn places(&self, dir: &Path) -> Result<Vec<Place>, PkiError> {
+        let place = |(file, new): (&String, &String)| {
+            let list = entries(&dir.join(file))?;
+            Ok(match list.iter().position(|entry| entry == new) {
+                None => Place::Absent,
+                Some(0) if list.len() == 1 => Place::Alone,
+                Some(0) => Place::Signing,
+                Some(_) => Place::Trusted,
+            })
+        };
+        self.files.iter().map(place).collect()
     }
 
     fn read(dir: &Path) -> Result<Option<Self>, PkiError> {

@@ -90,3 +90,50 @@ fn keys_are_rotated_with_an_overlap() {
     Rotation::finish(dir).unwrap();
     assert_eq!(state(), ([1; 2], [false; 2], None));
 }
+
+fn new_keys() -> Rotation {
+    Rotation::default().with_service_account_key().unwrap().with_ca("", now()).unwrap()
+}
+
+#[test]
+fn rotation_can_be_aborted_until_it_switches() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+    reopened(dir, now());
+    let files = || ["ca.crt", "ca.key", "sa.key"].map(|file| std::fs::read(dir.join(file)).unwrap());
+    let (before, right) = (files(), new_keys());
+    new_keys().trust(dir).unwrap();
+    Rotation::abort(dir).unwrap();
+    assert_eq!((files(), Rotation::step(dir).unwrap()), (before, None));
+    right.trust(dir).unwrap();
+    Rotation::switch(dir).unwrap();
+    assert!(Rotation::abort(dir).is_err());
+    Rotation::finish(dir).unwrap();
+    let after = files();
+    right.trust(dir).unwrap();
+    Rotation::abort(dir).unwrap();
+    assert_eq!(files(), after, "the only keys are never deleted");
+}
+
+#[test]
+fn interrupted_rotation_step_is_found_and_signs_with_a_matching_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let (dir, rotation) = (folder.path(), new_keys());
+    reopened(dir, now());
+    let steps: [(&dyn Fn() -> Result<(), PkiError>, _); 2] = [
+        (&|| rotation.trust(dir), RotationStep::Trusted),
+        (&|| Rotation::switch(dir), RotationStep::Switched),
+    ];
+    for (take, step) in steps {
+        // A directory in the place of the temporary file makes the write of `sa.key` fail.
+        std::fs::create_dir(dir.join("sa.new")).unwrap();
+        let key = std::fs::read(dir.join("ca.key")).unwrap();
+        take().unwrap_err();
+        std::fs::write(dir.join("ca.key"), key).unwrap();
+        assert_eq!(Rotation::interrupted(dir).unwrap(), Some(step));
+        assert!(is_signed_by(&admin(dir, 0).cert_pem, reopened(dir, now()).ca_pem()));
+        std::fs::remove_dir(dir.join("sa.new")).unwrap();
+        take().unwrap();
+        assert_eq!(Rotation::interrupted(dir).unwrap(), None);
+    }
+}
