@@ -45,6 +45,8 @@ pub struct Restore {
     manifest: Option<Manifest>,
     revision: Revision,
     now: Timestamp,
+    /// The directory `replaced-TIME`, once something has moved there.
+    replaced: Option<PathBuf>,
 }
 
 impl Restore {
@@ -74,7 +76,15 @@ impl Restore {
             Ok(snapshot::bump_revision(&mut LogEngine::open(&store).map_err(Error::at(&store))?, by)?)
         };
         let revision = blocking(file, bump).await?;
-        Ok(Self { staged, _lock, data_dir: data_dir.to_owned(), manifest, revision, now: config.now })
+        Ok(Self {
+            staged,
+            _lock,
+            data_dir: data_dir.to_owned(),
+            manifest,
+            revision,
+            now: config.now,
+            replaced: None,
+        })
     }
 
     /// Removes what killed restores have left in `data_dir`, as [`Restore::stage`] does. Blocks.
@@ -100,6 +110,26 @@ impl Restore {
         self.revision
     }
 
+    /// Moves those of these entries of the data directory that exist to where [`install`](Self::install) keeps the old data, in
+    /// order. They stay there also if this value is dropped. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn set_aside(&mut self, names: &[&str]) -> Result<()> {
+        let dir = &self.data_dir;
+        for name in names.iter().filter(|name| dir.join(name).exists()) {
+            let replaced = match self.replaced.take() {
+                Some(replaced) => replaced,
+                None => {
+                    let prefix = format!("replaced-{}-", self.now.strftime("%Y%m%dT%H%M%SZ"));
+                    tempfile::Builder::new().prefix(&prefix).tempdir_in(dir).map_err(Error::at(dir))?.keep()
+                }
+            };
+            relocate(&dir.join(name), &self.replaced.insert(replaced).join(name))?;
+        }
+        Ok(())
+    }
+
     /// Replaces the data, which nothing may be using. What it replaces, and the entries of the data directory named in `outdated`,
     /// move into a new folder `replaced-TIME`, which is returned unless it would be empty. Blocks.
     ///
@@ -107,19 +137,14 @@ impl Restore {
     ///
     /// # Errors
     /// [`Error::Io`]; the restore can be repeated.
-    pub fn install(self, outdated: &[&str]) -> Result<Option<PathBuf>> {
-        let (dir, staged) = (&self.data_dir, self.staged.path());
-        let others = SETTINGS.into_iter().chain(["pki"]).filter(|name| staged.join(name).exists());
+    pub fn install(mut self, outdated: &[&str]) -> Result<Option<PathBuf>> {
+        let others = SETTINGS.into_iter().chain(["pki"]).filter(|name| self.dir().join(name).exists());
         let new: Vec<&str> = others.chain([STORE]).collect();
         // Where the backup has none, the ranges are read from the restored store.
         let old = new.iter().rev().chain(outdated).chain(&["ranges.json", "rocksdb"]);
-        let prefix = format!("replaced-{}-", self.now.strftime("%Y%m%dT%H%M%SZ"));
-        let kept = tempfile::Builder::new().prefix(&prefix).tempdir_in(dir).map_err(Error::at(dir))?.keep();
-        for name in old.filter(|name| dir.join(name).exists()) {
-            relocate(&dir.join(name), &kept.join(name))?;
-        }
-        new.iter().try_for_each(|name| relocate(&staged.join(name), &dir.join(name)))?;
-        Ok(fs::remove_dir(&kept).is_err().then_some(kept))
+        self.set_aside(&Vec::from_iter(old.copied()))?;
+        new.iter().try_for_each(|name| relocate(&self.dir().join(name), &self.data_dir.join(name)))?;
+        Ok(self.replaced)
     }
 }
 
