@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig};
+use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
+use kube_api_compat::{text, yaml};
 use kube_cluster_compose::Failure;
 
 use crate::reach;
@@ -55,7 +56,20 @@ pub async fn find(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Con
 }
 
 async fn read(path: &Path) -> Result<Config, Failure> {
-    config(Kubeconfig::read_from(path)?).await
+    config(read_kubeconfig(path)?).await
+}
+
+/// Reads a kubeconfig. `kube`'s own parse errors lack the path, quote lines that may hold a token, and give advice about Rust options.
+#[doc(hidden)]
+pub fn read_kubeconfig(path: &Path) -> Result<Kubeconfig, Failure> {
+    let cause = || -> Result<Kubeconfig, Failure> { Ok(yaml::from_str(&text::read(path)?)?) };
+    Kubeconfig::read_from(path).map_err(|error| match error {
+        KubeconfigError::Parse(_) => {
+            format!("{}: {}", path.display(), cause().err().unwrap_or_else(|| "not a kubeconfig".into()))
+                .into()
+        }
+        other => other.into(),
+    })
 }
 
 /// What the current context of a kubeconfig says.
@@ -75,4 +89,17 @@ pub async fn config(mut kubeconfig: Kubeconfig) -> Result<Config, Failure> {
     let program = Path::new(&program).file_name().unwrap_or_default();
     config.headers.push(reach::user_agent(&program.to_string_lossy()));
     Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kubeconfig_error_names_the_line_and_quotes_no_token() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "users: [{name: a, user: {token: secret}}]\nusers: []\n").unwrap();
+        let error = read_kubeconfig(file.path()).unwrap_err().to_string();
+        assert_eq!(error, format!(r#"{}: line 2: key "users" already set in map"#, file.path().display()));
+    }
 }

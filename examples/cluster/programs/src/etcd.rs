@@ -52,7 +52,7 @@ impl Default for EtcdFlags {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()).into())
+    kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
 impl EtcdFlags {
@@ -63,6 +63,12 @@ impl EtcdFlags {
             config.identity_pem = Some((read(certificate)?, read(key)?));
         }
         Ok(config)
+    }
+
+    /// Checks that the files can be read.
+    #[doc(hidden)]
+    pub fn check(&self, urls: &[String]) -> Result<(), Failure> {
+        self.config(urls).map(drop)
     }
 
     /// The store at these URLs, which may be started together with this process. From now on it is compacted. Must be called within a tokio

@@ -109,12 +109,12 @@ pub fn default_data_dir() -> PathBuf {
     }
 }
 
-/// A folder that a flag names, wherever the program stands later.
+/// A path that a flag names, made absolute. A leading `~` is the user's home directory.
 ///
 /// # Errors
-/// The name is empty, or the current folder is gone.
-pub fn absolute(folder: &str) -> std::io::Result<PathBuf> {
-    std::path::absolute(folder)
+/// The path is empty, the working directory is gone, or the home directory is not known.
+pub fn absolute(path: &str) -> std::io::Result<PathBuf> {
+    std::path::absolute(crate::home::expand(path.as_ref())?)
 }
 
 /// Raises the number of open files to what the machine allows: every watch and every container holds some.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::fs::{DirBuilder, File};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -13,8 +13,11 @@ use kube_api::pki::{Identity, merge_kubeconfig, renew_kubeconfig};
 use kube_cluster_compose::Failure;
 use serde_json::Value;
 
+use crate::home::Owner;
+
 /// Writes the cluster at `server` into the file, as `kubectl config` would: the rest of it stays, as do its owner and a link to it; other
-/// programs that keep to `FILE.lock` are kept out.
+/// programs that keep to `FILE.lock` are kept out. A new file that root makes in a user's home belongs to that user, as do the
+/// directories made for it.
 ///
 /// # Errors
 /// If the file holds something else, is locked, or can't be written; then it is as before.
@@ -62,29 +65,43 @@ fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure>) -
     let failed = |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
     // A file that is a link stays one.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
-        DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| failed(&error))?;
-    }
+    let owner = Owner::of_new_file(&path);
+    create_parents(&path, owner).map_err(|error| failed(&error))?;
     let _lock = Lock::take(&path)?;
-    let existing = match fs::read_to_string(&path) {
+    let existing = match kube_api_compat::text::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         text => text.map_err(|error| failed(&error))?,
     };
     let text =
         change(&existing).map_err(|error| format!("{}: {error}; it was left as it is", path.display()))?;
     let Some(text) = text.filter(|text| *text != existing) else { return Ok(()) };
-    replace(&path, &text).map_err(|error| failed(&error))
+    replace_as(&path, &text, owner).map_err(|error| failed(&error))
+}
+
+fn create_parents(path: &Path, owner: Option<Owner>) -> std::io::Result<()> {
+    let missing = path.ancestors().skip(1).take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists());
+    for dir in Vec::from_iter(missing).into_iter().rev() {
+        DirBuilder::new().mode(0o700).create(dir)?;
+        if let Some(Owner { uid, gid }) = owner {
+            lchown(dir, Some(uid), Some(gid))?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes a file that only its owner reads. There is the old one or the new one at any time, also after a power cut.
 #[doc(hidden)]
 pub fn replace(path: &Path, text: &str) -> std::io::Result<()> {
+    replace_as(path, text, None)
+}
+
+/// `owner` is for a new file. An existing one keeps its own: with sudo it would become root's, and its user would be locked out.
+fn replace_as(path: &Path, text: &str, owner: Option<Owner>) -> std::io::Result<()> {
     let fresh = beside(path, ".new");
     let _ = fs::remove_file(&fresh);
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&fresh)?;
-    if let Ok(before) = fs::metadata(path) {
-        // With sudo it would become root's, and its user would be locked out.
-        fchown(&file, Some(before.uid()), Some(before.gid()))?;
+    if let Some(Owner { uid, gid }) = fs::metadata(path).ok().as_ref().map(Owner::of).or(owner) {
+        fchown(&file, Some(uid), Some(gid))?;
     }
     file.write_all(text.as_bytes())?;
     file.sync_all()?;

@@ -17,6 +17,8 @@ pub mod etcd;
 pub mod etcd_member;
 pub mod etcdctl;
 pub mod health;
+#[doc(hidden)]
+pub mod home;
 pub mod host;
 #[doc(hidden)]
 pub mod json_file;

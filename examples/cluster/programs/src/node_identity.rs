@@ -32,7 +32,7 @@ pub async fn obtain_with(
     config: &IdentityConfig,
     reach: impl Fn(Config) -> kube::Result<Client> + Clone + Send + Sync + 'static,
 ) -> Result<ClientIdentity, Failure> {
-    let known = if own.exists() { Some(Kubeconfig::read_from(own)?) } else { None };
+    let known = if own.exists() { Some(client::read_kubeconfig(own)?) } else { None };
     let newcomer = bootstrap.or_else(|| known.clone());
     let newcomer =
         newcomer.ok_or_else(|| format!("{}: no such file, and no bootstrap kubeconfig", own.display()))?;

@@ -1,5 +1,6 @@
 //! What a person sees on the terminal while a cluster starts.
-#![expect(clippy::print_stdout, reason = "the terminal is where progress goes")]
+
+use std::io::Write;
 
 use tokio::time::Instant;
 
@@ -26,11 +27,12 @@ impl Progress {
         let (step, total) = ((now - self.last).as_millis(), (now - self.start).as_millis());
         self.last = now;
         role_logs::say(component, &format!("ready after {total} ms: {detail}"));
-        println!("  {component:<22} ready in {step:>5} ms  (at {total:>5} ms)  {detail}");
+        self.say(&format!("  {component:<22} ready in {step:>5} ms  (at {total:>5} ms)  {detail}"));
     }
 
     /// Says something that is not a component.
     pub fn say(&self, line: &str) {
-        println!("{line}");
+        // `println!` panics once a pipe's reader, such as `head`, has exited.
+        let _ = writeln!(std::io::stdout(), "{line}");
     }
 }

@@ -10,7 +10,7 @@ use kube_cluster_compose::Failure;
 
 use crate::binaries::{kube_apiserver, kube_controller_manager, kubelet};
 use crate::stock_flags::{Ignored, cause, nearest};
-use crate::{scheduler, serving_flags, stock_flags};
+use crate::{home, scheduler, serving_flags, stock_flags};
 
 #[derive(Debug)]
 pub struct Role {
@@ -99,7 +99,10 @@ impl Role {
         let argument = match self.file(text) {
             Some(file) => format!(
                 "--{flag}={}",
-                std::path::absolute(file).map_err(|error| error.to_string())?.display()
+                home::expand(file)
+                    .and_then(std::path::absolute)
+                    .map_err(|error| error.to_string())?
+                    .display()
             ),
             None => format!("--{}", text.trim_start_matches('-')),
         };

@@ -1,4 +1,4 @@
-//! The folder in which a program keeps its state: nobody else's to read, and one process's at a time.
+//! A program's state directory: private to its owner, and used by one process at a time.
 
 use std::fs;
 use std::fs::{DirBuilder, File, Permissions};
@@ -10,8 +10,9 @@ use kube_cluster_compose::Failure;
 use rustix::process::Pid;
 
 /// Entries that tell a state folder of this workspace's programs.
-const OURS: [&str; 14] = [
+const OURS: [&str; 15] = [
     "backups",
+    "config.yaml",
     "lock",
     "pki",
     "store",
@@ -26,6 +27,10 @@ const OURS: [&str; 14] = [
     "logs",
     "member",
 ];
+
+/// Entries that a user or a file system may put into a new state directory. They are no evidence against other entries.
+const PREPARED: [&str; 8] =
+    ["addons", "manifests", "lost+found", ".snapshot", ".snapshots", ".zfs", ".keep", ".gitkeep"];
 
 /// The right to use a state folder, for as long as it lives.
 #[derive(Debug)]
@@ -67,23 +72,47 @@ pub fn make_private(dir: &Path) -> Result<(), Failure> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
         made => return Ok(made.map_err(failed)?),
     }
-    if fs::metadata(dir).map_err(failed)?.permissions().mode() & 0o077 == 0 {
-        return Ok(());
+    check(dir)?;
+    if is_open(&fs::metadata(dir).map_err(failed)?) {
+        fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(failed)?;
     }
-    let entries =
-        fs::read_dir(dir).map_err(failed)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let entries: Vec<_> = entries.collect();
-    let ours = |name: &String| {
+    Ok(())
+}
+
+/// Refuses what [`make_private`] would, and changes nothing.
+#[doc(hidden)]
+pub fn check(dir: &Path) -> Result<(), Failure> {
+    let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries.map_err(failed)?,
+    };
+    let names =
+        Vec::from_iter(entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()));
+    let is_ours = |name: &String| {
         OURS.contains(&name.as_str()) || name.ends_with(".kubeconfig") || name.ends_with(".log")
     };
-    if entries.is_empty() || entries.iter().any(ours) {
-        return Ok(fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(failed)?);
+    if !is_open(&fs::metadata(dir).map_err(failed)?) || names.iter().any(is_ours) {
+        return Ok(());
     }
-    let (dir, other) = (dir.display(), entries.first().map_or("", String::as_str));
+    let Some(other) = names.iter().find(|name| !is_prepared(name)) else { return Ok(()) };
     Err(format!(
-        "{dir} is accessible to other users and contains an unrelated file ({other}): use a dedicated directory, or chmod 700 this one"
+        "{} is accessible to other users and contains an unrelated file ({other}): use a dedicated directory, or chmod 700 this one",
+        dir.display()
     )
     .into())
+}
+
+fn is_open(dir: &fs::Metadata) -> bool {
+    dir.permissions().mode() & 0o077 != 0
+}
+
+/// Editors' backups and swap files have the file's name within theirs.
+fn is_prepared(name: &str) -> bool {
+    let name = name.to_lowercase();
+    let files = ["config.yaml", "config.yml", "registries.yaml", "registries.yml"];
+    PREPARED.contains(&name.as_str())
+        || files.iter().any(|file| name.trim_start_matches(['.', '#']).starts_with(file))
 }
 
 /// The process that has the folder: it keeps the lock open.
@@ -131,6 +160,25 @@ mod tests {
         assert!(error.contains("(somebody's)") && mode(folder.path()) == 0o755, "{error}");
         fs::set_permissions(folder.path(), Permissions::from_mode(0o700)).unwrap();
         make_private(folder.path()).unwrap();
+    }
+
+    #[test]
+    fn prepared_directory_is_accepted_and_closed() {
+        for (names, is_accepted) in [
+            ("config.yaml audit-policy.yaml", true),
+            ("addons manifests lost+found", true),
+            ("config.yaml~ .config.yaml.swp #config.yaml# registries.yaml.bak", true),
+            ("lost+found photos", false),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            names.split(' ').for_each(|name| fs::write(dir.path().join(name), "").unwrap());
+            fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).unwrap();
+            assert_eq!((check(dir.path()).is_ok(), mode(dir.path())), (is_accepted, 0o755), "{names}");
+            match make_private(dir.path()) {
+                Ok(()) => assert!(is_accepted && mode(dir.path()) == 0o700, "{names}"),
+                Err(error) => assert!(!is_accepted && error.to_string().contains("(photos)"), "{error}"),
+            }
+        }
     }
 
     #[test]

@@ -101,6 +101,12 @@ impl ImageFlags {
         server::listen(dir, runtime.images(), None)
     }
 
+    /// Checks the file of registries.
+    #[doc(hidden)]
+    pub fn check(&self, dir: &Path) -> Result<(), Failure> {
+        self.access(dir).map(drop)
+    }
+
     fn access(&self, dir: &Path) -> Result<RegistryAccess, Failure> {
         if let Some(file) = &self.private_registry {
             std::fs::metadata(file)

@@ -62,6 +62,12 @@ impl CniFlags {
         }
     }
 
+    /// Refuses settings of plugins without `--cni`.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), Failure> {
+        if self.is_on() { Ok(()) } else { self.refuse_settings("need --cni") }
+    }
+
     /// Refuses settings of plugins that this process will not run.
     pub(crate) fn refuse_settings(&self, reason: &str) -> Result<(), Failure> {
         match *self == (Self { cni: self.cni, ..Self::default() }) {
@@ -81,8 +87,8 @@ impl CniFlags {
     ) -> Result<Arc<dyn NetworkPlugin>, Failure> {
         const REMEDY: &str = "or remove them first: `cluster --clean`, or drain the node";
         let plugins = self.plugins(dir)?;
+        self.check()?;
         if !self.is_on() {
-            self.refuse_settings("need --cni")?;
             if plugins.has_pods().await? {
                 return Err(format!("this node has pods on a CNI network: add --cni, {REMEDY}").into());
             }

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use kube::Client;
-use kube::config::Kubeconfig;
 use kube_api::pki::Identity;
 use kube_cluster_compose::{Failure, Node, Supervisor};
 use kube_node::Settings;
@@ -31,7 +30,7 @@ pub(crate) async fn client(
         return client::from_kubeconfig(&flags.kubeconfig).await;
     }
     let bootstrap = flags.bootstrap_kubeconfig.as_ref().filter(|file| file.exists());
-    let bootstrap = bootstrap.map(Kubeconfig::read_from).transpose()?;
+    let bootstrap = bootstrap.map(|path| client::read_kubeconfig(path)).transpose()?;
     let identity = node_identity::obtain(&flags.kubeconfig, bootstrap, &config(flags, settings)).await?;
     let client = identity.client();
     if settings.rotate_certificates {
