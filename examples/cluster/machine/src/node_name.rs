@@ -40,7 +40,19 @@ pub(crate) fn stored(dir: &Path) -> Result<String, Failure> {
     chosen(&MachineConfig::new(dir))
 }
 
-fn chosen(machine: &MachineConfig) -> Result<String, Failure> {
+/// The name that an earlier start has saved.
+pub(crate) fn recorded(dir: &Path) -> Result<Option<String>, Failure> {
+    Ok(json_file::read(&dir.join(FILE))?.map(|Record { name }| name))
+}
+
+/// The name that earlier releases made of an unquoted one in the configuration file, if they read it as a number.
+pub(crate) fn as_number(typed: &str) -> Option<String> {
+    let value = serde_saphyr::from_str::<serde_json::Value>(typed).ok()?;
+    value.is_number().then(|| value.to_string())
+}
+
+/// The name that a start would use.
+pub(crate) fn chosen(machine: &MachineConfig) -> Result<String, Failure> {
     let (dir, file) = (&machine.data_dir, machine.data_dir.join(FILE));
     let stored = match Membership::read(dir)? {
         Some(membership) if machine.node.name.as_ref().is_some_and(|typed| *typed != membership.node) => {
@@ -52,7 +64,7 @@ fn chosen(machine: &MachineConfig) -> Result<String, Failure> {
         }
         Some(membership) => Some(membership.node),
         None if machine.control_plane.store == Store::Memory => None,
-        None => json_file::read(&file)?.map(|Record { name }| name),
+        None => recorded(dir)?,
     };
     match (stored, &machine.node.name) {
         (Some(stored), Some(typed)) if stored != *typed => Err(format!(
@@ -75,7 +87,6 @@ fn certified(dir: &Path) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
     use crate::pki;
 

@@ -2,6 +2,8 @@
 
 mod addons;
 mod backups;
+mod config;
 mod machine;
+mod settings;
 mod startup;
 mod store;

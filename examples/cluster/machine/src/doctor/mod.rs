@@ -9,7 +9,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
 
-use crate::{MachineConfig, join, ranges};
+use crate::{JoinRequest, MachineConfig, admin, join, ranges};
 pub(super) use disk::pressure as disk_pressure;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,21 +85,31 @@ impl Target {
     }
 }
 
+async fn configuration(machine: MachineConfig) -> Finding {
+    let request = join::has_joined(&machine.data_dir).then(JoinRequest::default);
+    match admin::validate_config(machine, request.as_ref()).await {
+        Ok(()) => Finding::ok("the settings and the data directory are valid"),
+        Err(error) => Finding::failure(error.to_string(), ""),
+    }
+}
+
 /// Checks whether this host can run a machine so configured, and prints every finding with its remedy. Changes nothing.
 ///
 /// # Errors
 /// If a finding is a failure.
 pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
-    let patient = Target::of(machine)?;
+    let configuration = configuration(machine.clone()).await;
+    let target = Target::of(machine)?;
     let checks = [
-        ("kernel", kernel::kernel(&patient.machine)),
+        ("config", vec![configuration]),
+        ("kernel", kernel::kernel(&target.machine)),
         ("cgroups", kernel::cgroups()),
-        ("firewall", network::firewall(&patient).await),
-        ("ports", network::ports(&patient)),
-        ("ranges", network::address_ranges(&patient)),
-        ("clock", certificates::clock(&patient.machine.data_dir).await),
-        ("disk", disk::check(&patient.machine)),
-        ("certificates", certificates::check(&patient.machine.data_dir)),
+        ("firewall", network::firewall(&target).await),
+        ("ports", network::ports(&target)),
+        ("ranges", network::address_ranges(&target)),
+        ("clock", certificates::clock(&target.machine.data_dir).await),
+        ("disk", disk::check(&target.machine)),
+        ("certificates", certificates::check(&target.machine.data_dir)),
     ];
     let findings =
         checks.iter().flat_map(|(subject, findings)| findings.iter().map(move |finding| (subject, finding)));

@@ -54,7 +54,7 @@ impl ConsoleCommand {
         let own = host::default_data_dir().join("admin.kubeconfig");
         let is_named = std::env::var_os("KUBECONFIG").is_some_and(|named| !named.is_empty());
         Ok(match &self.kubeconfig {
-            Some(path) => Kubeconfig::read_from(path)?,
+            Some(path) => client::read_kubeconfig(path)?,
             None if is_named || !own.exists() => Kubeconfig::read()?,
             None => Kubeconfig::read().or_else(|_| Kubeconfig::read_from(own))?,
         })

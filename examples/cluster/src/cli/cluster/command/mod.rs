@@ -2,6 +2,7 @@
 
 mod backup;
 mod certificate;
+mod config;
 mod console;
 mod csi_driver;
 mod encryption;
@@ -9,6 +10,7 @@ mod envtest;
 mod image;
 mod join;
 mod leave;
+mod raise_version;
 mod recover;
 mod restore;
 mod runtime;
@@ -56,6 +58,11 @@ enum Subcommands {
     Restore(Box<restore::RestoreCommand>),
     /// Make this machine the only control plane node, after most of them are lost for good (etcd's --force-new-cluster).
     Recover(recover::RecoverCommand),
+    /// Raise the Kubernetes version of the running cluster, for good. Every control plane node follows.
+    RaiseVersion(raise_version::RaiseVersionCommand),
+    /// Check the configuration, or show each setting with its source.
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
     /// Check and rotate certificates.
     #[command(subcommand)]
     Certificate(certificate::CertificateCommand),
@@ -101,6 +108,7 @@ impl Command {
         match self.subcommand {
             None if self.flags.clean || self.flags.certificates_only => Ok(None),
             None => self.flags.try_into().map(Some),
+            Some(Subcommands::Join(flags)) if flags.is_one_time() => Ok(None),
             Some(Subcommands::Join(flags)) => Ok(Some(flags.into_config().0)),
             Some(_) => Ok(None),
         }
@@ -121,8 +129,10 @@ impl Command {
             Subcommands::Token(command) => command.run().await,
             Subcommands::Status(of) => interruptible(&shutdown, AGAIN, admin::status(&of.data_dir)).await,
             Subcommands::Backup(command) => interruptible(&shutdown, AGAIN, command.run()).await,
-            Subcommands::Restore(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::Restore(command) => interruptible(&shutdown, AGAIN, command.run(backends)).await,
             Subcommands::Recover(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::RaiseVersion(command) => interruptible(&shutdown, AGAIN, command.run()).await,
+            Subcommands::Config(command) => interruptible(&shutdown, AGAIN, command.run(backends)).await,
             Subcommands::Certificate(command) => interruptible(&shutdown, AGAIN, command.run()).await,
             Subcommands::Image(command) => command.run(shutdown).await,
             Subcommands::Encryption(command) => interruptible(&shutdown, AGAIN, command.run()).await,

@@ -2,43 +2,61 @@
 //!
 //! It is turned into arguments by what clap knows of the command, so every flag is a key, with the same checks.
 
+mod arguments;
 mod document;
+mod file;
+mod misnamed;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::error::ErrorKind;
-use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
-use kube_cluster_programs::host;
-use kube_cluster_programs::stock_flags::{cause, nearest};
 
 use super::Flags;
-use document::Entry;
+use super::flags::paths::with_home_expansion;
+pub(super) use file::ConfigFile;
 
-/// The file in the data directory that is read unless `--config` names another.
-const FILE: &str = "config.yaml";
 const CONFIG: &str = "config";
 const DATA_DIR: &str = "data-dir";
-/// What a file that is read at every start must not say.
-const ONE_TIME: [&str; 4] = [CONFIG, "clean", "certificates-only", "help"];
+/// Flags that a file must not have, since it is read at every start.
+pub(super) const ONE_TIME: [&str; 7] =
+    [CONFIG, "clean", "certificates-only", "dry-run", "force", "help", "version"];
+/// Flags whose values are never printed.
+pub(super) const SECRETS: [&str; 2] = ["token", "certificate-key"];
+pub(super) const REDACTED: &str = "<redacted>";
 
-/// Reads a command line, and beneath it the configuration file.
+/// A command line with what the file adds to it.
+pub(super) struct Resolved {
+    pub(super) matches: ArgMatches,
+    /// `FILE:LINE` of each flag that the file has set.
+    pub(super) locations: BTreeMap<String, String>,
+}
+
+/// Reads a command line, and beneath it the configuration file. Warnings go to stderr.
 pub(super) fn parse<C: CommandFactory + FromArgMatches>(
     typed: impl IntoIterator<Item = impl Into<OsString>>,
 ) -> Result<C, clap::Error> {
-    let (mut command, mut words) =
-        (with_config(C::command()), Vec::from_iter(typed.into_iter().map(Into::into)));
+    let words = typed.into_iter().map(Into::into).collect();
+    C::from_arg_matches_mut(&mut resolve(with_config(C::command()), words)?.matches)
+}
+
+#[expect(clippy::print_stderr, reason = "a user should see these whatever the log level")]
+pub(super) fn resolve(mut command: Command, mut words: Vec<OsString>) -> Result<Resolved, clap::Error> {
+    let invalid = |why: String| clap::Error::raw(ErrorKind::InvalidValue, why + "\n");
+    let mut locations = BTreeMap::new();
     // What is required may be in the file.
-    if let Ok(matches) = command.clone().ignore_errors(true).try_get_matches_from(&words) {
-        let more = arguments(&command, &matches)
-            .map_err(|why| clap::Error::raw(ErrorKind::InvalidValue, why + "\n"))?;
+    if let Ok(typed) = command.clone().ignore_errors(true).try_get_matches_from(&words) {
+        let additions = file::additions(&command, &typed).map_err(invalid)?;
+        additions.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-        words.splice(end..end, more.into_iter().map(OsString::from));
+        words.splice(end..end, additions.words.into_iter().map(OsString::from));
+        locations = additions.locations;
     }
-    C::from_arg_matches_mut(&mut command.try_get_matches_from_mut(words)?)
+    Ok(Resolved { matches: command.try_get_matches_from_mut(words)?, locations })
 }
 
 /// The command line of a cluster, with `--config`.
@@ -46,8 +64,8 @@ pub(super) fn cluster_command() -> Command {
     with_config(Flags::command())
 }
 
-/// Gives `--config` to every command that has `--data-dir`.
-fn with_config(command: Command) -> Command {
+/// Gives `--config` to every command that has `--data-dir`, and has all paths expand `~`.
+pub(super) fn with_config(command: Command) -> Command {
     let help = "A YAML file whose keys are the names of flags; the command line takes precedence [default: DATA_DIR/config.yaml]";
     let config = Arg::new(CONFIG)
         .long(CONFIG)
@@ -55,88 +73,14 @@ fn with_config(command: Command) -> Command {
         .value_parser(clap::value_parser!(PathBuf))
         .help(help);
     let takes_it = find(&command, DATA_DIR).is_some() && find(&command, CONFIG).is_none();
-    command.args(takes_it.then_some(config)).mut_subcommands(with_config)
+    command.args(takes_it.then_some(config)).mut_args(with_home_expansion).mut_subcommands(with_config)
 }
 
-fn name(arg: &Arg) -> &str {
+/// A flag's key in the file.
+pub(super) fn key(arg: &Arg) -> &str {
     arg.get_long().unwrap_or(arg.get_id().as_str())
 }
 
-fn find<'c>(command: &'c Command, key: &str) -> Option<&'c Arg> {
-    command.get_arguments().find(|arg| name(arg) == key)
-}
-
-/// How much of the file a command takes.
-#[derive(Clone, Copy, PartialEq)]
-enum Share {
-    /// It starts the machine's cluster or node.
-    All,
-    /// It is about either.
-    Known,
-    /// Its other flags may mean something else.
-    DataDir,
-}
-
-/// What the file adds to the command that was typed.
-fn arguments(root: &Command, matches: &ArgMatches) -> Result<Vec<String>, String> {
-    let (mut command, mut matches) = (root, matches);
-    while let Some((name, inner)) = matches.subcommand() {
-        (command, matches) = (command.find_subcommand(name).unwrap_or(command), inner);
-    }
-    let is_typed = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
-    let Some((path, text)) = find(command, DATA_DIR).map(|_| read(matches)).transpose()?.flatten() else {
-        return Ok(Vec::new());
-    };
-    let share = match command.get_name() {
-        _ if find(command, "clean").is_some_and(is_typed) => Share::Known,
-        "cluster" | "join" => Share::All,
-        "doctor" => Share::Known,
-        _ => Share::DataDir,
-    };
-    let mut words = Vec::new();
-    for entry in document::entries(&text).map_err(|why| format!("{}: {why}", path.display()))? {
-        let at = |why| format!("{}:{}: {why}", path.display(), entry.line);
-        match find(command, &entry.key) {
-            Some(_) if ONE_TIME.contains(&entry.key.as_str()) => {
-                return Err(at(format!("{} is only for the command line", entry.key)));
-            }
-            Some(arg) if is_typed(arg) || (share == Share::DataDir && entry.key != DATA_DIR) => {}
-            Some(arg) => words.extend(checked(command, arg, &entry).map_err(at)?),
-            None if share == Share::All => return Err(at(unknown(root, command, &entry.key))),
-            None => {}
-        }
-    }
-    Ok(words)
-}
-
-fn read(matches: &ArgMatches) -> Result<Option<(PathBuf, String)>, String> {
-    let path = |id| matches.try_get_raw(id).ok()??.next().map(Path::new);
-    let usual = || path("data_dir").map_or_else(host::default_data_dir, Path::to_owned).join(FILE);
-    let Some(path) = path(CONFIG).map(Path::to_owned).or_else(|| Some(usual()).filter(|file| file.exists()))
-    else {
-        return Ok(None);
-    };
-    let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    Ok(Some((path, text)))
-}
-
-/// What clap has against these words alone.
-fn objection(command: &Command, words: &[String]) -> Option<clap::Error> {
-    command.clone().no_binary_name(true).try_get_matches_from(words).err()
-}
-
-fn checked(command: &Command, arg: &Arg, entry: &Entry) -> Result<Vec<String>, String> {
-    let words = entry.arguments(arg).map_err(|why| format!("{}: {why}", entry.key))?;
-    match objection(command, &words).filter(|error| error.kind() != ErrorKind::MissingRequiredArgument) {
-        Some(error) => Err(cause(&error)),
-        None => Ok(words),
-    }
-}
-
-fn unknown(root: &Command, command: &Command, key: &str) -> String {
-    match root.find_subcommand("join").map(|join| [join, root].map(|one| find(one, key).is_some())) {
-        Some([true, _]) => format!("{key} is a flag of `cluster join`"),
-        Some([_, true]) => format!("{key} is a flag of the first machine, not of `cluster join`"),
-        _ => format!("unknown key {key:?}{}", nearest(command, key)),
-    }
+fn find<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
+    command.get_arguments().find(|arg| key(arg) == name)
 }

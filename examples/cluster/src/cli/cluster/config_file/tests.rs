@@ -1,3 +1,8 @@
+use std::path::Path;
+
+use kube_cluster_machine::MachineConfig;
+
+use super::file::FILE;
 use super::*;
 use crate::cli::cluster::{Command as Typed, Flags};
 
@@ -5,8 +10,23 @@ use crate::cli::cluster::{Command as Typed, Flags};
 fn read<C: CommandFactory + FromArgMatches>(text: &str, typed: &str) -> Result<C, String> {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join(FILE), text).unwrap();
-    let line = format!("cluster {typed} --data-dir {}", dir.path().display());
+    read_in(dir.path(), typed)
+}
+
+fn read_in<C: CommandFactory + FromArgMatches>(dir: &Path, typed: &str) -> Result<C, String> {
+    let line = format!("cluster {typed} --data-dir {}", dir.display());
     parse(line.split_whitespace()).map_err(|error| error.to_string())
+}
+
+fn config(text: &str) -> MachineConfig {
+    read::<Flags>(text, "").unwrap().try_into().unwrap()
+}
+
+fn directory(files: &[(&str, &str)]) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("pki")).unwrap();
+    files.iter().for_each(|(name, text)| std::fs::write(dir.path().join(name), text).unwrap());
+    dir
 }
 
 #[test]
@@ -35,11 +55,23 @@ fn a_mistake_is_named_with_its_line() {
         ("disable: [ingres]", "", ":1: invalid value 'ingres'"),
         ("kubelet-arg: {max-pod: 1}", "", r#"did you mean "max-pods"?"#),
         ("clean: true", "", ":1: clean is only for the command line"),
-        ("nodes: 1\nnodes: 2", "", "line 2"),
-        ("nodes: [1", "", "line 1"),
-        ("- nodes", "", "line 1"),
+        ("dry-run: true", "join", ":1: dry-run is only for the command line"),
+        ("force: true", "join", ":1: force is only for the command line"),
+        ("nodes: 1\nnodes: 2", "", ":2: nodes is already set in line 1"),
+        ("nodes: 1\n---\nno-demo: true", "", ":3: a second YAML document"),
+        ("nodes: [1", "", "config.yaml:1: "),
+        ("- nodes", "", ":1: expected `key: value`"),
+        ("nodes:\u{a0}1\nno-demo: true", "", ":1: a no-break space"),
+        ("nodes=1", "", ":1: expected `key: value`"),
+        ("nodes: &a [*a]", "", ":1: an anchor contains itself"),
         ("token: x", "", ":1: token is a flag of `cluster join`"),
-        ("nodes: 1", "join", ":1: nodes is a flag of the first machine"),
+        ("token: secret", "join", ":1: invalid value <redacted> for '--token"),
+        (
+            "no-demo: true\nnode-lable: a",
+            "join",
+            r#":2: unknown key "node-lable"; did you mean "node-label"?"#,
+        ),
+        ("kubeconfig: ~no-such-user/a", "", "has no user no-such-user"),
         ("", "--config /nowhere.yaml", "/nowhere.yaml: No such file"),
     ] {
         let error = read::<Typed>(text, typed).expect_err(text);
@@ -56,4 +88,88 @@ fn other_commands_take_their_share() {
         read::<Typed>(&text, typed).expect(typed);
     }
     with_config(Typed::command()).debug_assert();
+}
+
+#[test]
+fn values_are_taken_as_typed() {
+    for text in ["007", "24.10", "1e3", "0x10", "no", "1.0"] {
+        assert_eq!(config(&format!("node-name: {text}")).node_name(), text);
+    }
+    let roles = config(
+        "node-label: &a {os: 24.10, 01: 1e3, on: True, a: null, b: , c: ''}\n\
+        kube-apiserver-arg: {oidc-client-id: 0123456789012345678901, oidc-username-prefix: ~, anonymous-auth: False}",
+    )
+    .roles;
+    assert_eq!(roles.node_label, ["os=24.10", "01=1e3", "on=True", "a=null", "b=", "c="]);
+    let arguments =
+        ["--oidc-client-id=0123456789012345678901", "--oidc-username-prefix=~", "--anonymous-auth=false"];
+    assert_eq!(roles.kube_apiserver_arg, arguments);
+    assert_eq!(config("ingress-class: [007, 1.10]").cluster.ingress_class, ["007", "1.10"]);
+    assert_eq!(config("emulated-version: 1.36").roles.emulated_version.unwrap(), "1.36");
+}
+
+#[test]
+fn booleans_integers_null_and_merges_keep_their_yaml_spellings() {
+    let machine = config(
+        "---\nno-demo: yes\ncni: True\nnodes: 1_0\nsecure-port: 0443\nnode-ip: ~\nkubeconfig: ~\n---\n",
+    );
+    let control_plane = machine.control_plane;
+    assert_eq!(
+        (control_plane.demo, control_plane.simulated_nodes, control_plane.secure_port),
+        (false, 10, 443)
+    );
+    assert_eq!((machine.node.cni.is_on(), machine.node.ip, control_plane.kubeconfig), (true, None, None));
+    let labels =
+        config("system-reserved: &a {cpu: 1, memory: 1Gi}\nnode-label: {<<: *a, cpu: 2}").roles.node_label;
+    assert_eq!(labels, ["cpu=2", "memory=1Gi"]);
+}
+
+#[test]
+fn node_keeps_the_name_that_an_earlier_release_read_as_a_number() {
+    let joined = include_str!("../../../../machine/snapshots/joined.json");
+    for (typed, stored) in [("007", "7.0"), ("24.10", "24.1"), ("1e3", "1000.0"), ("0x10", "16")] {
+        let file = format!("node-name: {typed}");
+        let first = directory(&[(FILE, &file), ("node.json", &format!(r#"{{"name": "{stored}"}}"#))]);
+        let worker = directory(&[(FILE, &file), ("joined.json", &joined.replace("two", stored))]);
+        for (dir, command) in [(first, ""), (worker, "join")] {
+            let config = read_in::<Typed>(dir.path(), command).unwrap().into_config().unwrap().unwrap();
+            assert_eq!(config.node_name(), stored);
+        }
+    }
+    let renamed = directory(&[(FILE, "node-name: 008"), ("node.json", r#"{"name": "7.0"}"#)]);
+    assert_eq!(read_in::<Flags>(renamed.path(), "").unwrap().node_name.unwrap(), "008");
+}
+
+#[test]
+fn utf16_file_is_read() {
+    let dir = directory(&[]);
+    let bytes = Vec::from_iter("\u{feff}nodes: 3\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+    std::fs::write(dir.path().join(FILE), bytes).unwrap();
+    assert_eq!(read_in::<Flags>(dir.path(), "").unwrap().nodes, 3);
+}
+
+#[test]
+fn tilde_is_expanded_in_every_path() {
+    let text = "kubeconfig: ~root/a\netcd-cafile: ~root/b\ncni-bin-dir: /c,~root/d\nruntime: cri=~root/e\nkubelet-arg: {config: ~root/f}";
+    let shown = format!("{:?}", config(text));
+    assert!(!shown.contains('~') && shown.contains("root/f"), "{shown}");
+}
+
+#[test]
+fn config_yml_stops_only_a_first_start() {
+    let dir = directory(&[("config.yml", "nodes: 1")]);
+    let error = read_in::<Typed>(dir.path(), "").unwrap_err();
+    assert!(error.contains("config.yml is not read: its contents belong in config.yaml"), "{error}");
+    read_in::<Typed>(dir.path(), &format!("--config {}/config.yml", dir.path().display())).unwrap();
+    std::fs::write(dir.path().join("pki/ca.key"), "").unwrap();
+    assert_eq!(read_in::<Flags>(dir.path(), "").unwrap().nodes, 0);
+}
+
+#[test]
+fn keys_of_a_former_role_do_not_stop_a_start() {
+    let first = "no-demo: true\nservice-cidr: 10.43.0.0/16\nstore: embedded\nkubelet-port: 1";
+    let config = read::<Typed>(first, "join").unwrap().into_config().unwrap().unwrap();
+    assert_eq!(config.node.kubelet_port, Some(1));
+    let joined = "address: 192.0.2.1\ntoken: a\nca-hash: b\ncontrol-plane: true\ncertificate-key: c";
+    read_in::<Typed>(directory(&[(FILE, joined), ("pki/ca.key", "")]).path(), "").unwrap();
 }

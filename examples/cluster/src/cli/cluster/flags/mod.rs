@@ -5,6 +5,7 @@ pub(super) mod families;
 mod features;
 mod kubelet;
 mod maintenance;
+pub(super) mod paths;
 mod roles;
 mod typed;
 
