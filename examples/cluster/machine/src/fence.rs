@@ -23,7 +23,7 @@ use x509_parser::extensions::GeneralName;
 /// A name that every API server has, and no node can get.
 pub(super) const API_SERVER_NAME: &str = "kubernetes.default.svc";
 const SUFFIX: &str = ".recovery.kubernetes.default.svc";
-const FILE: &str = "pki/recoveries.json";
+pub(super) const FILE: &str = "pki/recoveries.json";
 /// How many epochs a certificate names, for copies of earlier kubeconfigs.
 const MAX_EPOCHS: usize = 16;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -63,11 +63,12 @@ pub(super) fn advance(dir: &Path, now: Timestamp) -> Result<Epoch, Failure> {
     add_epochs(dir, vec![epoch]).map(|()| epoch)
 }
 
-/// Adds an epoch to the API server's certificate, whose other names only the flags of a start know. A certificate that the cluster
+/// Adds the stored epochs to the API server's certificate, whose other names only the flags of a start know. A certificate that the cluster
 /// did not issue stays as it is.
-pub(super) fn reissue(dir: &Path, epoch: Epoch) -> Result<(), Failure> {
+pub(super) fn reissue(dir: &Path) -> Result<(), Failure> {
     let (mut names, pki) = (own_names(dir), Pki::open(dir.join("pki"), Timestamp::now())?);
-    names.dns.push(epoch.server_name());
+    names.dns.retain(|name| Epoch::parse(name).is_none());
+    names.dns.extend(read_epochs(dir)?.into_iter().map(Epoch::server_name));
     let dns = Vec::from_iter(names.dns.iter().map(String::as_str));
     Ok(pki.server("apiserver", "kube-apiserver", &dns, &names.ips).map(drop)?)
 }
@@ -141,7 +142,7 @@ mod tests {
         let first = advance(dir, now).unwrap();
         let second = advance(dir, Timestamp::UNIX_EPOCH).unwrap();
         assert!(second > first, "also with a clock that is behind");
-        reissue(dir, second).unwrap();
+        reissue(dir).unwrap();
         let names = own_names(dir);
         assert_eq!((epoch_in_certificate(dir), names.ips), (Some(second), vec![ip]));
         assert!(names.dns.contains(&"api.test".to_owned()));

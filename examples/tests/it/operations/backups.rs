@@ -1,5 +1,7 @@
 use std::fs;
 
+use serde_json::json;
+
 use super::machine::{Machine, assert_refused, until};
 
 #[tokio::test]
@@ -58,4 +60,39 @@ async fn kubeconfig_of_a_restored_cluster_refuses_the_former_api_server() {
         machine.kubectl("get nodes --kubeconfig new/admin.kubeconfig"),
         ".recovery.kubernetes.default.svc",
     );
+}
+
+#[tokio::test]
+async fn restore_dry_run_shows_the_steps_beside_a_running_cluster() {
+    let Some(mut machine) = Machine::new().await else { return };
+    machine.start("").await;
+    machine.cluster("backup all.tar.gz").unwrap();
+    fs::create_dir_all(machine.path("data/volumes/pvc-later")).unwrap();
+    let output = machine.cluster("restore --dry-run all.tar.gz").unwrap();
+    for expected in ["can be restored", "install the restored files", "volumes/pvc-later", "stop it before"] {
+        assert!(output.contains(expected), "{output} lacks {expected}");
+    }
+}
+
+#[tokio::test]
+async fn backup_of_a_joined_machine_starts_on_a_new_one_and_names_its_volumes() {
+    let Some(mut machine) = Machine::new().await else { return };
+    machine.start("--node-name lost").await;
+    let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["lost"]}]});
+    let spec = json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": "/srv/a"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+    machine
+        .create(
+            &json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "a"}, "spec": spec}),
+        )
+        .unwrap();
+    let config = "address: 192.0.2.11\ncontrol-plane: true\nnode-ip: 192.0.2.12\nnode-label: [from=backup]\n";
+    fs::write(machine.path("data/config.yaml"), config).unwrap();
+    machine.cluster("backup all.tar.gz").unwrap();
+    machine.stop().await;
+    machine.data_dir = "new";
+    let output = machine.cluster("restore all.tar.gz").unwrap();
+    assert!(output.contains("--node-name lost") && output.contains("a  /srv/a"), "{output}");
+    machine.start("--node-name new").await;
+    assert!(machine.kubectl("get nodes -l from=backup -o wide").unwrap().contains("192.0.2.10"));
 }

@@ -70,20 +70,21 @@ fn quorum(peers: &[Peer]) -> usize {
     peers.len().div_ceil(2) + 1
 }
 
+/// One peer for each letter: with a quorum, running, stopped, or unknown.
+#[cfg(test)]
+pub(crate) fn example(states: &str) -> Vec<Peer> {
+    let state = |letter| match letter {
+        'q' => PeerState::HasQuorum,
+        'r' => PeerState::Running,
+        's' => PeerState::Stopped,
+        _ => PeerState::Unknown("timed out".into()),
+    };
+    states.chars().map(|letter| Peer { name: letter.into(), state: state(letter) }).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// One peer for each letter: with a quorum, running, stopped, or unknown.
-    fn peers(states: &str) -> Vec<Peer> {
-        let state = |letter| match letter {
-            'q' => PeerState::HasQuorum,
-            'r' => PeerState::Running,
-            's' => PeerState::Stopped,
-            _ => PeerState::Unknown("timed out".into()),
-        };
-        states.chars().map(|letter| Peer { name: letter.into(), state: state(letter) }).collect()
-    }
 
     #[track_caller]
     fn check(outcome: Result<(), String>, refusal: &str) {
@@ -104,8 +105,8 @@ mod tests {
             ("?", "", ""),
             ("r?ss", "", ""),
         ] {
-            check(check_recovery(&peers(states), false), refusal);
-            check(check_recovery(&peers(states), true), forced);
+            check(check_recovery(&example(states), false), refusal);
+            check(check_recovery(&example(states), true), forced);
         }
     }
 
@@ -114,7 +115,7 @@ mod tests {
         for (states, refusal) in
             [("qq", "second cluster"), ("sr", "second cluster"), ("??", "--force"), ("s?", ""), ("", "")]
         {
-            check(check_restore(&peers(states)), refusal);
+            check(check_restore(&example(states)), refusal);
         }
     }
 }

@@ -21,9 +21,9 @@ const SERVING: &str = "kubelet/pki/kubelet-server-current.pem";
 
 /// Runs until the node has other CAs or certificates of another one; then, why its process has to start again.
 pub(crate) async fn trust_changed(dir: &Path) -> String {
-    let mut follower = Follower { dir, client: None, has_annotated: false };
+    let mut follower = Follower { dir, client: None };
     loop {
-        match tokio::time::timeout(TIMEOUT, follower.look()).await.unwrap_or_else(|late| Err(late.into())) {
+        match tokio::time::timeout(TIMEOUT, follower.sync()).await.unwrap_or_else(|late| Err(late.into())) {
             Ok(Some(reason)) => return reason.to_owned(),
             Ok(None) => {}
             Err(error) => {
@@ -38,11 +38,10 @@ pub(crate) async fn trust_changed(dir: &Path) -> String {
 struct Follower<'d> {
     dir: &'d Path,
     client: Option<Client>,
-    has_annotated: bool,
 }
 
 impl Follower<'_> {
-    async fn look(&mut self) -> Result<Option<&'static str>, Failure> {
+    async fn sync(&mut self) -> Result<Option<&'static str>, Failure> {
         let mut joined = Joined::read(self.dir)?.ok_or("the node has left")?;
         let client = self.client(&joined).await?;
         let published = objects::namespaced::<ConfigMap>(&client, "kube-system").get(CONFIG_MAP).await?;
@@ -69,9 +68,8 @@ impl Follower<'_> {
             json_file::remove(&self.dir.join(SERVING))?;
             return Ok(Some("the node's certificates are now of the new CA"));
         }
-        if !self.has_annotated && self.dir.join(SERVING).exists() {
+        if self.dir.join(SERVING).exists() {
             Trusted::cas(ca).annotate(&client, &joined.node_name).await?;
-            self.has_annotated = true;
         }
         Ok(None)
     }

@@ -8,7 +8,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
-use super::Joined;
+use super::has_joined;
 use crate::{ControlPlaneConfig, MachineConfig, NodeConfig, RoleConfig};
 
 pub(crate) const FORMER_JOIN_FILE: &str = "former-join.json";
@@ -26,19 +26,18 @@ pub(super) fn was_restored(dir: &Path) -> bool {
     dir.join(FORMER_JOIN_FILE).exists()
 }
 
-/// Saves the settings of a joined machine, before a restore removes its `joined.json` and its membership.
+/// Saves the settings of a joined machine, before a restore removes its `joined.json` and its membership. Those of an earlier restore
+/// stay, unless they are damaged.
 pub(crate) fn keep_settings(stored: &MachineConfig) -> Result<(), Failure> {
-    if Joined::read(&stored.data_dir)?.is_none() {
+    let file = stored.data_dir.join(FORMER_JOIN_FILE);
+    if !has_joined(&stored.data_dir) && json_file::read::<Former>(&file).is_ok() {
         return Ok(());
     }
     let (node, roles, secure_port) =
         (stored.node.clone(), stored.roles.clone(), stored.control_plane.secure_port);
     let authorization_modes =
         stored.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
-    json_file::write(
-        &stored.data_dir.join(FORMER_JOIN_FILE),
-        &Former { node, roles, secure_port, authorization_modes },
-    )
+    json_file::write(&file, &Former { node, roles, secure_port, authorization_modes })
 }
 
 /// Fills in the saved settings wherever `machine` has the default.

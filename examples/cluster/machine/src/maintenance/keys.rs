@@ -9,8 +9,8 @@ use std::path::Path;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
-use kube::Client;
 use kube::api::{Patch, PatchParams};
+use kube::{Client, ResourceExt};
 use kube_api::pki::RotationStep;
 use kube_cluster_compose::{Failure, objects};
 use kube_node::identity::KeyHash;
@@ -44,7 +44,7 @@ pub(crate) fn each_ca(pem: &str) -> impl Iterator<Item = &str> {
     pem.split_inclusive("-----END CERTIFICATE-----").map(str::trim).filter(|block| !block.is_empty())
 }
 
-/// What a machine trusts, by annotation.
+/// The keys that a machine trusts, by annotation.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Trusted(BTreeMap<&'static str, Vec<String>>);
 
@@ -55,7 +55,7 @@ impl Trusted {
         Self([(CAS, keys.map(|key| short(key.to_string().as_bytes())).collect())].into())
     }
 
-    pub(crate) fn in_folder(dir: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
         let [cas, keys] = texts(dir)
             .ok_or_else(|| format!("{} has no CA: is this a control plane node?", dir.display()))?;
         let mut trusted = Self::cas(&cas);
@@ -66,11 +66,33 @@ impl Trusted {
         Ok(trusted)
     }
 
+    fn annotations(&self) -> BTreeMap<String, String> {
+        self.0.iter().map(|(key, list)| ((*key).to_owned(), list.join(","))).collect()
+    }
+
+    /// Lists the keys on the Node, unless it has them. A Node that was registered again, or restored, does not.
     pub(crate) async fn annotate(&self, client: &Client, node: &str) -> Result<(), Failure> {
-        let annotations = BTreeMap::from_iter(self.0.iter().map(|(key, list)| (*key, list.join(","))));
+        let (annotations, stored) =
+            (self.annotations(), objects::all::<Node>(client).get_metadata(node).await?);
+        if annotations.iter().all(|(key, value)| stored.annotations().get(key) == Some(value)) {
+            return Ok(());
+        }
         let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
         objects::all::<Node>(client).patch(node, &PatchParams::default(), &patch).await?;
         Ok(())
+    }
+
+    /// Whether old and new keys are both trusted.
+    pub(crate) fn has_overlap(&self) -> bool {
+        self.0.values().any(|own| own.len() > 1)
+    }
+
+    /// Whether a node with these annotations has switched to a key that this machine only trusts.
+    pub(crate) fn is_overtaken_by(&self, annotations: &BTreeMap<String, String>) -> bool {
+        self.0.iter().any(|(key, own)| {
+            let signer = annotations.get(*key).and_then(|theirs| theirs.split(',').next());
+            own.iter().skip(1).any(|new| Some(new.as_str()) == signer)
+        })
     }
 
     /// Whether a node with these annotations has taken the `step` that this machine has taken.
@@ -95,7 +117,7 @@ pub(super) async fn publish(machine: &MachineConfig) -> Infallible {
 }
 
 async fn write(machine: &MachineConfig) -> Result<(), Failure> {
-    let (trusted, pki) = (Trusted::in_folder(&machine.data_dir)?, pki::open(machine)?);
+    let (trusted, pki) = (Trusted::read(&machine.data_dir)?, pki::open(machine)?);
     let admin = pki::admin_of(machine, &machine.kubeconfigs_server()).await?;
     let (metadata, rbac) = (json!({"name": CONFIG_MAP}), "rbac.authorization.k8s.io");
     let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]});
@@ -117,6 +139,16 @@ async fn write(machine: &MachineConfig) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_node_that_signs_with_a_new_key_prevents_an_abort() {
+        let own = Trusted([(CAS, vec!["old".into(), "new".into()])].into());
+        for (theirs, expected) in
+            [("old", false), ("old,new", false), ("old,other", false), ("new,old", true)]
+        {
+            assert_eq!(own.is_overtaken_by(&[(CAS.into(), theirs.into())].into()), expected, "{theirs}");
+        }
+    }
 
     #[test]
     fn a_step_waits_for_every_node() {

@@ -4,13 +4,16 @@
 //! steps instead. After an interruption the same call completes the procedure.
 
 mod drain;
+pub(crate) mod join;
 mod leave;
-mod leave_control_plane;
 pub(crate) mod plan;
+mod raise_version;
 mod recover;
 mod restore;
-pub mod rotate_ca;
+mod rotate_ca;
 
 pub use leave::Leave;
+pub use raise_version::RaiseVersion;
 pub use recover::Recover;
 pub use restore::Restore;
+pub use rotate_ca::RotateCa;

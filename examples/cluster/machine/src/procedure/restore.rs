@@ -1,6 +1,20 @@
 //! `cluster restore`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `facts` | observes the machine, its peers and the staged backup |
+//! | `plan` | the steps, or a refusal |
+//! | `executor` | applies them |
+//! | `config_file` | adapts a `config.yaml` to the restored machine |
+//! | `report` | the nodes and volumes that need attention afterwards |
 
-mod guard;
+mod config_file;
+mod executor;
+mod facts;
+mod plan;
+mod report;
+#[cfg(test)]
+mod tests;
 
 use std::path::{Path, PathBuf};
 
@@ -10,18 +24,15 @@ use kube_cluster_backup::{Manifest, Restore as Staged, RestoreConfig};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::state_dir::{StateDir, make_private};
+use kube_cluster_programs::state_dir::{StateDir, holder, make_private};
 use kube_store::{Config, EmbeddedStore};
 
-use crate::maintenance::state::State;
+use super::plan::execute;
 use crate::maintenance::{backups, state};
-use crate::static_pods::ROLES;
-use crate::{
-    AddressRanges, BackupTarget, MachineConfig, fence, join, node_name, ranges, settings, static_pods,
-};
-
-/// What makes a machine one of several; the restored store has no other members.
-const MEMBERSHIP: [&str; 4] = ["control-plane.json", "joined.json", "kubelet/pki", settings::CACHE_FILE];
+use crate::{AddressRanges, Backends, BackupTarget, MachineConfig, ranges};
+use executor::Executor;
+use plan::{Facts, plan};
+use report::Inventory;
 
 /// Replaces a machine's data with a backup.
 #[derive(Debug, Default)]
@@ -31,7 +42,7 @@ pub struct Restore {
     pub file: PathBuf,
     /// The age identity file that decrypts it.
     pub identity: Option<PathBuf>,
-    /// Only check that it can be restored. The cluster may be running.
+    /// Only check the file, and print the steps or what would refuse them. The cluster may be running.
     pub dry_run: bool,
     /// Restore although this is a worker, other control plane nodes run or cannot be asked, or a range overlaps a host network.
     pub force: bool,
@@ -43,15 +54,27 @@ pub struct Restore {
     pub data_dir: PathBuf,
     /// Where `s3:NAME` is.
     pub target: BackupTarget,
+    /// The caller's own parts. A program with its own store is refused.
+    pub backends: Backends,
+}
+
+/// A backup that is unpacked and checked, and what a restore of it would find.
+struct Prepared {
+    executor: Executor,
+    facts: Facts,
+    inventory: Inventory,
 }
 
 impl Restore {
     /// Runs the procedure.
+    ///
+    /// # Errors
+    /// If the file is unusable. Unless it is a dry run, also if the restore is refused or a step fails.
     pub async fn run(self) -> Result<(), Failure> {
         let dir = &self.data_dir;
         let is_new = !dir.exists();
         make_private(dir)?;
-        let outcome = self.restore().await;
+        let outcome = if self.dry_run { self.describe().await } else { self.restore().await };
         if is_new && !dir.join(state::FILE).exists() {
             json_file::remove(&dir.join("lock"))?;
             std::fs::remove_dir(dir)?;
@@ -60,37 +83,57 @@ impl Restore {
     }
 
     async fn restore(&self) -> Result<(), Failure> {
-        let (dir, terminal) = (&self.data_dir, Progress::new());
-        let (staged, machine) = (self.stage(dir).await?, MachineConfig::stored(dir)?);
-        let what = described(&staged);
-        let store = EmbeddedStore::open(staged.dir().join("store"), Config::default()).await?;
-        let restored = self.settle_ranges(&machine, &staged, &store).await?;
-        if self.dry_run {
-            terminal.say(&format!("{what} can be restored"));
-            return Ok(());
+        let staged = self.stage(&self.data_dir).await?;
+        let (what, _lock) = (described(&staged), StateDir::open(&self.data_dir)?);
+        let Prepared { mut executor, facts, inventory } = self.prepare(staged).await?;
+        execute(plan(&facts)?, false, async |step| executor.apply(step).await).await?;
+        let closing = format!("{what} is restored: {}", report::how_to_start(&facts));
+        for line in report::notes(&facts, &inventory).iter().chain([&closing]) {
+            Progress::new().say(line);
         }
-        let _ours = StateDir::open(dir)?;
-        if !self.force {
-            guard::check(&machine, &restored, &store).await?;
-        }
-        drop(store);
-        let has_addons = staged.dir().join("addons").exists();
-        if let Some(kept) = install(&machine, staged).await? {
-            terminal.say(&format!("what it replaces is in {}", kept.display()));
-        }
-        if has_addons {
-            terminal.say(&format!(
-                "the files of its addons are in {}: copy them if the cluster has an --addons-dir",
-                dir.join("addons").display()
-            ));
-        }
-        terminal.say(&format!(
-            "{what} is restored: start `cluster`, then `kubectl delete node` those that are gone"
-        ));
         Ok(())
     }
 
-    /// Validates the CIDRs, writes `ranges.json` into the staging directory, and returns the flags of the restored cluster.
+    async fn describe(&self) -> Result<(), Failure> {
+        let (staged, terminal) = (self.stage(&self.data_dir).await?, Progress::new());
+        let what = described(&staged);
+        let Prepared { facts, inventory, .. } = self.prepare(staged).await?;
+        terminal.say(&format!("{what} can be restored"));
+        match plan(&facts) {
+            Ok(steps) => execute(steps, true, async |_| Ok(())).await?,
+            Err(refusal) => terminal.say(&format!("dry run: a restore here would be refused now: {refusal}")),
+        }
+        report::volumes(&facts, &inventory).iter().for_each(|line| terminal.say(line));
+        if holder(&self.data_dir).is_some() {
+            terminal.say("`cluster` is running: stop it before a restore");
+        }
+        Ok(())
+    }
+
+    async fn stage(&self, dir: &Path) -> Result<Staged, Failure> {
+        let mut config = RestoreConfig::new(Timestamp::now());
+        config.identity.clone_from(&self.identity);
+        let Some(name) = self.file.to_str().and_then(|file| file.strip_prefix("s3:")) else {
+            return Ok(Staged::stage(&self.file, dir, &config).await?);
+        };
+        let copy = backups::temporary(dir)?;
+        backups::download(&self.target.clone().or_stored(dir)?, &name.parse()?, copy.path()).await?;
+        Ok(Staged::stage(copy.path(), dir, &config).await?)
+    }
+
+    async fn prepare(&self, staged: Staged) -> Result<Prepared, Failure> {
+        let machine = MachineConfig { backends: self.backends.clone(), ..facts::recorded(&self.data_dir) };
+        let store = EmbeddedStore::open(staged.dir().join("store"), Config::default()).await?;
+        let restored = self.settle_ranges(&machine, &staged, &store).await?;
+        let mut facts = facts::in_files(&machine, &staged, self.force);
+        if !self.force {
+            facts.preflight = facts::preflight(&machine, &restored, &store).await;
+        }
+        let inventory = Inventory::read(&machine.data_dir, &store).await?;
+        Ok(Prepared { executor: Executor::new(machine, staged), facts, inventory })
+    }
+
+    /// Validates the CIDRs, writes `ranges.json` into the staging directory, and returns the configuration of the restored cluster.
     async fn settle_ranges(
         &self,
         machine: &MachineConfig,
@@ -104,39 +147,6 @@ impl Restore {
         let settled = ranges::settle(&restored, Some(store), &Progress::new()).await;
         Ok(settled.map_err(|error| format!("{error}; nothing was changed"))?.0)
     }
-
-    async fn stage(&self, dir: &Path) -> Result<Staged, Failure> {
-        let mut config = RestoreConfig::new(Timestamp::now());
-        config.identity.clone_from(&self.identity);
-        let Some(name) = self.file.to_str().and_then(|file| file.strip_prefix("s3:")) else {
-            return Ok(Staged::stage(&self.file, dir, &config).await?);
-        };
-        let copy = backups::temporary(dir)?;
-        backups::download(&self.target.clone().or_stored(dir)?, &name.parse()?, copy.path()).await?;
-        Ok(Staged::stage(copy.path(), dir, &config).await?)
-    }
-}
-
-async fn install(machine: &MachineConfig, staged: Staged) -> Result<Option<PathBuf>, Failure> {
-    let dir = &machine.data_dir;
-    if dir.join("kubelet").exists() {
-        // The machine keeps its name, whatever the restored certificates say.
-        node_name::settle(&mut machine.clone())?;
-    }
-    join::keep_settings(machine)?;
-    // An etcd snapshot brings no PKI.
-    let pki_in = if staged.manifest().is_some() { staged.dir() } else { dir };
-    if pki_in.join("pki").exists() {
-        fence::add_epochs(pki_in, fence::read_epochs(dir).unwrap_or_default())?;
-        fence::advance(pki_in, Timestamp::now())?;
-    }
-    static_pods::stop(machine, &ROLES).await?;
-    // From here on, an interrupted restore is lost data and no first start.
-    let mut state = State::default();
-    (state.has_store, state.program) = (true, state::program());
-    state.write(dir)?;
-    let manifests = ROLES.map(|role| format!("manifests/{role}.yaml.old"));
-    Ok(staged.install(&Vec::from_iter(manifests.iter().map(String::as_str).chain(MEMBERSHIP)))?)
 }
 
 fn described(staged: &Staged) -> String {

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin;
-use kube_cluster_machine::procedure::rotate_ca;
+use kube_cluster_machine::{admin, procedure};
 
 use super::DataDir;
 
@@ -47,12 +46,20 @@ pub(super) enum RotateCa {
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
-        of: DataDir,
+        options: Options,
     },
     /// Step 2, on every control plane node: sign with the new keys, and issue all certificates again.
     Switch(Step),
     /// Step 3, on every control plane node: delete the old keys. What they signed is no longer accepted.
     Finish(Step),
+    /// Instead of step 2, on every control plane node: delete the new keys, as after trusting the wrong file.
+    Abort {
+        /// Do not ask whether other nodes have switched. Those have to join again.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        options: Options,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -61,18 +68,29 @@ pub(super) struct Step {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Options {
+    /// Print the steps, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
     of: DataDir,
 }
 
 impl RotateCa {
     async fn run(self) -> Result<(), Failure> {
+        let procedure = |Options { dry_run, of: DataDir { data_dir } }, force| assign!(procedure::RotateCa::default(); data_dir, force, dry_run);
         match self {
             Self::Create { file, only_service_account_key } => {
-                rotate_ca::create(&file, only_service_account_key)
+                procedure::RotateCa::create(&file, only_service_account_key)
             }
-            Self::Trust { file, of } => rotate_ca::trust(&of.data_dir, &file).await,
-            Self::Switch(Step { force, of }) => rotate_ca::switch(&of.data_dir, force).await,
-            Self::Finish(Step { force, of }) => rotate_ca::finish(&of.data_dir, force).await,
+            Self::Trust { file, options } => procedure(options, false).trust(&file).await,
+            Self::Switch(Step { force, options }) => procedure(options, force).switch().await,
+            Self::Finish(Step { force, options }) => procedure(options, force).finish().await,
+            Self::Abort { force, options } => procedure(options, force).abort().await,
         }
     }
 }

@@ -11,13 +11,16 @@ pub(super) struct RecoverCommand {
     /// Go on although the other control plane nodes cannot be asked, as when they have no power. Only if they are lost for good.
     #[arg(long)]
     force: bool,
+    /// Print the steps, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     of: DataDir,
 }
 
 impl RecoverCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { force, of: DataDir { data_dir } } = self;
-        assign!(Recover::default(); data_dir, force).run().await
+        let Self { force, dry_run, of: DataDir { data_dir } } = self;
+        assign!(Recover::default(); data_dir, force, dry_run).run().await
     }
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
+use kube_cluster_machine::Backends;
 use kube_cluster_machine::procedure::Restore;
 
 use super::DataDir;
@@ -18,7 +19,7 @@ pub(super) struct RestoreCommand {
     /// The age identity file that decrypts it.
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
-    /// Only check that it can be restored. The cluster may be running.
+    /// Only check the file, and print the steps or what would refuse them. The cluster may be running.
     #[arg(long)]
     dry_run: bool,
     /// Restore although this is a worker, other control plane nodes run or cannot be asked, or a range overlaps a host network.
@@ -37,7 +38,7 @@ pub(super) struct RestoreCommand {
 }
 
 impl RestoreCommand {
-    pub(super) async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self, backends: Backends) -> Result<(), Failure> {
         let Self {
             file,
             identity,
@@ -49,6 +50,6 @@ impl RestoreCommand {
             flags,
         } = self;
         let target = flags.into();
-        assign!(Restore::default(); file, identity, dry_run, force, service_cidr, cluster_cidr, data_dir, target).run().await
+        assign!(Restore::default(); file, identity, dry_run, force, service_cidr, cluster_cidr, data_dir, target, backends).run().await
     }
 }

@@ -1,0 +1,116 @@
+use std::path::Path;
+
+use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
+use tokio::net::TcpSocket;
+
+use super::plan::Step;
+use super::*;
+use crate::ha::peers::example;
+use crate::pki;
+
+fn facts(member: Member) -> Facts {
+    Facts { member, has_epoch: false, is_running: false, force: false }
+}
+
+#[test]
+fn recover_is_refused_unless_the_quorum_is_lost() {
+    type Row = (fn() -> Member, &'static str, &'static str);
+    let rows: [Row; 7] = [
+        // A new machine, a worker, or the only control plane node.
+        (|| Member::None, "holds no member", "holds no member"),
+        (|| Member::Removed, "was removed", "was removed"),
+        (|| Member::HasQuorum, "has a quorum", "has a quorum"),
+        (|| Member::NoQuorum(example("qq")), "has a quorum", "has a quorum"),
+        (|| Member::NoQuorum(example("rs")), "are a quorum", ""),
+        (|| Member::NoQuorum(example("??")), "cannot tell", ""),
+        (|| Member::NoQuorum(example("ss")), "", ""),
+    ];
+    for (member, plain, forced) in rows {
+        for (force, expected) in [(false, plain), (true, forced)] {
+            let refusal = plan(&Facts { force, ..facts(member()) }).err().unwrap_or_default();
+            assert!(
+                refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
+                "{:?}: {refusal}",
+                member()
+            );
+        }
+    }
+}
+
+#[test]
+fn recover_fences_once_for_each_loss_of_peers() {
+    for (peers, has_epoch, fences) in
+        [("ss", false, true), ("ss", true, true), ("", false, true), ("", true, false)]
+    {
+        let steps = plan(&Facts { has_epoch, ..facts(Member::NoQuorum(example(peers))) }).unwrap();
+        assert_eq!(steps.contains(&Step::AdvanceEpoch), fences, "{peers:?} {has_epoch}");
+    }
+}
+
+/// A stopped member of three, whose API server would listen on `port`.
+async fn survivor(dir: &Path, has_joined: bool, port: u16) -> MachineConfig {
+    let mut machine = MachineConfig::new(dir);
+    (machine.node.name, machine.node.ip) = (Some("one".into()), Some([192, 0, 2, 1].into()));
+    machine.control_plane.secure_port = port;
+    pki::write_all(&machine).unwrap();
+    let mut membership = Membership::first("one".into(), &machine);
+    (membership.votes, membership.sponsor) = (true, has_joined.then_some([192, 0, 2, 2].into()));
+    membership.write(dir).unwrap();
+    let (engine, network) = (store::open(dir).await.unwrap(), LocalNetwork::default());
+    drop(RaftStore::open(engine, RaftConfig::member(1, 3), network.transport(1)).await.unwrap());
+    std::fs::create_dir(machine.manifests()).unwrap();
+    machine
+}
+
+async fn peer_count(dir: &Path) -> usize {
+    let engine = crate::ha::retry(|| store::open(dir)).await.unwrap();
+    RaftStore::stored_members(&engine).unwrap().len() - 1
+}
+
+/// The steps beside stopped peers, without the wait for an API server.
+async fn steps(dir: &Path, is_running: bool) -> Vec<Step> {
+    let member = Member::NoQuorum(example(&"s".repeat(peer_count(dir).await)));
+    let has_epoch = !fence::read_epochs(dir).unwrap().is_empty();
+    let mut steps = plan(&Facts { member, has_epoch, is_running, force: false }).unwrap();
+    steps.retain(|step| *step != Step::WaitForApiServer);
+    steps
+}
+
+#[tokio::test]
+async fn interrupted_recovery_is_never_unfenced_and_completes() {
+    // Bound but not listening, as the port of a stopped API server.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    for (is_running, has_joined) in [(false, false), (true, true)] {
+        for done in 0..=7 {
+            let folder = tempfile::tempdir().unwrap();
+            let dir = folder.path();
+            let machine = survivor(dir, has_joined, socket.local_addr().unwrap().port()).await;
+            let manifest = machine.manifests().join("etcd.yaml");
+            is_running.then(|| std::fs::write(&manifest, "").unwrap());
+            let (executor, first) = (Executor::new(machine), steps(dir, is_running).await);
+            assert_eq!(first.len(), 7);
+            for step in first.into_iter().take(done) {
+                executor.apply(step).await.unwrap();
+            }
+            let is_recovered = peer_count(dir).await == 0;
+            assert!(!is_recovered || !fence::read_epochs(dir).unwrap().is_empty(), "after {done} steps");
+            assert!(!(is_recovered && manifest.exists()) || fence::epoch_in_certificate(dir).is_some());
+            // Two backups of the same second have the same name.
+            _ = std::fs::rename(dir.join("backups"), dir.join("earlier"));
+            for step in steps(dir, is_running).await {
+                executor.apply(step).await.unwrap();
+            }
+            assert_recovered(dir).await;
+            assert_eq!(manifest.exists(), is_running);
+        }
+    }
+}
+
+async fn assert_recovered(dir: &Path) {
+    let epoch = fence::read_epochs(dir).unwrap().pop().unwrap();
+    assert_eq!((peer_count(dir).await, fence::epoch_in_certificate(dir)), (0, Some(epoch)));
+    assert!(std::fs::read_to_string(dir.join("admin.kubeconfig")).unwrap().contains(&epoch.server_name()));
+    assert_eq!(Membership::read(dir).unwrap().unwrap().sponsor, None);
+    assert!(dir.join("backups").exists() || dir.join("earlier").exists());
+}

@@ -1,0 +1,119 @@
+//! Adapts a `config.yaml` to a machine that runs a restored cluster.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use kube_api_compat::{text, yaml};
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::kubeconfig;
+use kube_cluster_programs::progress::Progress;
+use serde_json::{Map, Value};
+
+use super::facts::is_local;
+
+const FILE: &str = "config.yaml";
+/// The backup's file, on a machine that keeps its own.
+const ASIDE: &str = "config.yaml.from-backup";
+/// The keys that only `cluster join` has.
+pub(super) const JOIN_KEYS: [&str; 5] = ["address", "token", "ca-hash", "control-plane", "certificate-key"];
+
+/// The keys of a file, as far as they tie it to a machine.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ConfigKeys {
+    keys: BTreeSet<String>,
+    pub(super) node_name: Option<String>,
+    has_foreign_ip: bool,
+    has_foreign_data_dir: bool,
+}
+
+impl ConfigKeys {
+    /// Those of the file in `dir`, for the machine with `data_dir`. A file that cannot be parsed has none.
+    pub(super) fn read(dir: &Path, data_dir: &Path) -> Option<Self> {
+        let file = Some(dir.join(FILE)).filter(|file| file.exists())?;
+        Some(Self::parse(&text::read(file).unwrap_or_default(), data_dir))
+    }
+
+    pub(super) fn parse(text: &str, data_dir: &Path) -> Self {
+        let entries = entries(text);
+        let value =
+            |key: &str| entries.get(key).map(|value| value.get(0).unwrap_or(value)).and_then(Value::as_str);
+        let ip = value("node-ip").and_then(|list| list.split(',').next()?.parse().ok());
+        Self {
+            keys: entries.keys().cloned().collect(),
+            node_name: value("node-name").map(str::to_lowercase),
+            has_foreign_ip: ip.is_some_and(|ip| !is_local(ip)),
+            has_foreign_data_dir: value("data-dir").is_some_and(|dir| Path::new(dir) != data_dir),
+        }
+    }
+
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.keys.contains(key)
+    }
+
+    /// The keys with which this machine would not start. One that has no node name yet takes over the file's, and its volumes.
+    pub(super) fn unfit_keys(&self, node_name: Option<&str>) -> Vec<&'static str> {
+        let is_other_name = node_name.is_some() && self.node_name.as_deref() != node_name;
+        let own = [
+            ("node-name", is_other_name),
+            ("node-ip", self.has_foreign_ip),
+            ("data-dir", self.has_foreign_data_dir),
+        ];
+        let unfit = own.into_iter().filter(|(_, is_unfit)| *is_unfit).map(|(key, _)| key);
+        JOIN_KEYS.into_iter().chain(unfit).filter(|key| self.has(key)).collect()
+    }
+}
+
+fn entries(text: &str) -> Map<String, Value> {
+    yaml::from_str(text).unwrap_or_default()
+}
+
+pub(super) fn set_aside(staged_dir: &Path, data_dir: &Path) -> Result<(), Failure> {
+    let aside = data_dir.join(ASIDE);
+    std::fs::rename(staged_dir.join(FILE), &aside)?;
+    Progress::new()
+        .say(&format!("this machine keeps its own configuration; the backup's is in {}", aside.display()));
+    Ok(())
+}
+
+pub(super) fn comment_out(dir: &Path, keys: &[&str]) -> Result<(), Failure> {
+    let file = dir.join(FILE);
+    kubeconfig::replace(&file, &without(&text::read(&file)?, keys))?;
+    Progress::new().say(&format!("{FILE}: commented out {}, which no longer apply", keys.join(", ")));
+    Ok(())
+}
+
+/// The text without these keys. All other lines stay as they were typed, unless the keys have no lines of their own, as in JSON.
+fn without(text: &str, keys: &[&str]) -> String {
+    let mut is_removed = false;
+    let commented = String::from_iter(text.split_inclusive('\n').map(|line| {
+        if !line.starts_with([' ', '\t', '\r', '\n', '#']) && !line.starts_with("- ") {
+            is_removed = line
+                .split_once(':')
+                .is_some_and(|(key, _)| keys.contains(&key.trim().trim_matches(['"', '\''])));
+        }
+        if is_removed && !line.trim().is_empty() { format!("# {line}") } else { line.to_owned() }
+    }));
+    let mut expected = entries(text);
+    expected.retain(|key, _| !keys.contains(&key.as_str()));
+    if entries(&commented) == expected { commented } else { format!("{:#}\n", Value::Object(expected)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn config_keys_are_commented_out_and_the_rest_stays_as_typed() {
+        for (text, expected) in [
+            ("token: a.b\nnode-name: 007 # mine\n", "# token: a.b\nnode-name: 007 # mine\n"),
+            ("node-ip:\n- 192.0.2.1\n\ndisable:\n- dns", "# node-ip:\n# - 192.0.2.1\n\ndisable:\n- dns"),
+            (
+                "\"token\": >\r\n  a.b\r\nx:\r\n  token: c\r\n",
+                "# \"token\": >\r\n#   a.b\r\nx:\r\n  token: c\r\n",
+            ),
+            (r#"{"token": "a.b", "x": "1"}"#, "{\n  \"x\": \"1\"\n}\n"),
+        ] {
+            assert_eq!(without(text, &["token", "node-ip"]), expected);
+        }
+    }
+}
