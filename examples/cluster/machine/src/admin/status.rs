@@ -102,7 +102,7 @@ async fn members(dir: &Path) -> Section {
             (Some(others), Ok(address)) => others.is_reachable(address.ip()).await,
             _ => true,
         };
-        faults.extend((!reachable).then(|| format!("etcd member {name} is unreachable")));
+        faults.extend((!reachable).then(|| format!("etcd member {name} is unreachable: `kubectl delete node {name}` removes it, if that machine is gone")));
         let role = match member["isLearner"] == true {
             true => "learner",
             false if member["ID"] == status["leader"] => "leader",

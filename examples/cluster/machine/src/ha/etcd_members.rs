@@ -1,72 +1,55 @@
-//! How a machine's store gets into the group, and out of it.
+//! A client of etcd's membership API on the control plane nodes.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{join_all, select_ok};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::etcd_member;
 use kube_cluster_programs::etcdctl::Server;
-use kube_store::raft::{MemberInfo, RaftStore};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
 use super::membership::{CLIENTS, url};
 use super::peers::{Peer, PeerState};
-use super::{Membership, retry};
-use crate::maintenance::store;
+use super::{CaPair, LocalView, Member, Membership, retry};
 
-/// A member gives up on its group before that, and says why.
+/// A member without a quorum gives up before that, and says why.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The members of the store, as the machine with a seat asks them.
+/// The etcd members, as the machine with this membership asks them.
 pub(crate) struct EtcdMembers {
     membership: Membership,
     tls: Arc<rustls::ClientConfig>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Member {
-    #[serde(rename = "ID")]
-    id: String,
-    /// Empty until it has run.
-    name: String,
-    #[serde(rename = "peerURLs")]
-    peer_urls: Vec<String>,
-    is_learner: bool,
-}
-
-impl From<MemberInfo> for Member {
-    fn from(MemberInfo { id, name, peer_urls, learner, .. }: MemberInfo) -> Self {
-        Self { id: id.to_string(), name, peer_urls, is_learner: learner }
-    }
-}
-
-impl Member {
-    fn address(&self) -> Option<IpAddr> {
-        Some(self.peer_urls.first()?.strip_prefix("https://")?.parse::<SocketAddr>().ok()?.ip())
-    }
+/// The current member list, and the member that answered with it.
+pub(crate) struct QuorumView {
+    pub(crate) source: IpAddr,
+    pub(crate) members: Vec<Member>,
 }
 
 impl EtcdMembers {
+    /// Writes nothing.
     pub(crate) fn new(dir: &Path, membership: &Membership) -> Result<Self, Failure> {
-        let (identity, ca) = etcd_member::identity(&dir.join("pki"), &membership.node, membership.address)?;
-        Ok(Self {
-            membership: membership.clone(),
-            tls: Arc::new(etcd_member::client_tls(Some(&identity), &ca)?),
-        })
+        Self::with_ca(&CaPair::read(&etcd_member::pki_dir(&dir.join("pki")))?, membership)
     }
 
-    /// Lets the group expect this machine's empty store. As a learner it costs no majority if it never comes.
+    pub(crate) fn with_ca(ca: &CaPair, membership: &Membership) -> Result<Self, Failure> {
+        let tls = etcd_member::client_tls(Some(&ca.admin(&membership.node)?), &ca.cert_pem)?;
+        Ok(Self { membership: membership.clone(), tls: Arc::new(tls) })
+    }
+
+    /// Adds this machine's empty store as a learner, which does not count for the quorum if it never starts.
     pub(crate) async fn add(&self) -> Result<(), Failure> {
         let Some(sponsor) = self.membership.sponsor else { return Ok(()) };
         let learner = json!({"peerURLs": [self.membership.peer_url()], "isLearner": true});
         match self.own(sponsor).await? {
-            // One learns at a time.
+            // etcd takes one learner at a time.
             None => retry(|| self.call(sponsor, "add", learner.clone())).await.map(drop),
             Some(own) if own.name.is_empty() => Ok(()),
             Some(Member { name, id, .. }) => {
@@ -76,7 +59,7 @@ impl EtcdMembers {
         }
     }
 
-    /// Waits until this machine's member has caught up, and gives it its vote.
+    /// Waits until this machine's member has caught up, and makes it a voter.
     pub(crate) async fn promote(&self) -> Result<(), Failure> {
         let (at, own_url) =
             (self.membership.sponsor.unwrap_or(self.membership.address), self.membership.peer_url());
@@ -92,40 +75,39 @@ impl EtcdMembers {
         .await
     }
 
-    /// Another machine that answers, if enough of them do to go on without this one.
-    pub(crate) async fn successor(&self) -> Result<IpAddr, Failure> {
-        let members = match (self.list(self.membership.address).await, self.membership.sponsor) {
-            (Err(_), Some(sponsor)) => self.list(sponsor).await?,
-            (members, _) => members?,
-        };
-        let voters = members.iter().filter(|member| !member.is_learner).filter_map(Member::address);
-        let others = voters.filter(|at| *at != self.membership.address);
-        let asked = others.map(|at| async move { self.list(at).await.ok().map(|_| at) });
-        Ok(of_majority(&futures::future::join_all(asked).await)?)
-    }
-
-    /// Has another machine take this one's member out, if it is in.
-    pub(crate) async fn remove(&self, successor: IpAddr) -> Result<(), Failure> {
+    /// Has the member at `through` remove the member `id`, unless it is gone already.
+    pub(crate) async fn remove(&self, id: &str, through: IpAddr) -> Result<(), Failure> {
         retry(|| async {
-            // One that could not join because its address is taken must not take out the one that has it.
-            let is_own = |own: &Member| own.name.is_empty() || own.name == self.membership.node;
-            let Some(own) = self.own(successor).await?.filter(is_own) else { return Ok(()) };
-            self.call(successor, "remove", json!({"ID": own.id})).await.map(drop)
+            if self.list(through).await?.iter().any(|member| member.id == id) {
+                self.call(through, "remove", json!({"ID": id})).await?;
+            }
+            Ok(())
         })
         .await
     }
 
+    /// Gives the member `id` this membership's peer URL, through one of the `candidates`. Returns false if there is no such member.
+    pub(super) async fn update_peer_url(&self, id: &str, candidates: &[IpAddr]) -> Result<bool, Failure> {
+        let QuorumView { source, members } = self.quorum_view(candidates).await?;
+        let Some(own) = members.iter().find(|member| member.id == id) else { return Ok(false) };
+        if own.address() != Some(self.membership.address) {
+            self.call(source, "update", json!({"ID": id, "peerURLs": [self.membership.peer_url()]})).await?;
+        }
+        Ok(true)
+    }
+
+    /// The answer of the first of the `candidates` that has a quorum.
+    pub(crate) async fn quorum_view(&self, candidates: &[IpAddr]) -> Result<QuorumView, Failure> {
+        if candidates.is_empty() {
+            return Err("no other etcd member has an IP address".into());
+        }
+        let ask = async |source| Ok::<_, Failure>(QuorumView { source, members: self.list(source).await? });
+        Ok(select_ok(candidates.iter().map(|source| Box::pin(ask(*source)))).await?.0)
+    }
+
     /// Asks the other voters that this machine's member knows of, whether that member runs or not.
     pub(crate) async fn survey(&self, dir: &Path) -> Result<Vec<Peer>, Failure> {
-        let members = match store::call(dir, "cluster/member/list", json!({})).await {
-            Ok(list) => Vec::deserialize(&list["members"])?,
-            Err(_) => {
-                RaftStore::stored_members(&store::open(dir).await?)?.into_iter().map(Member::from).collect()
-            }
-        };
-        let others = members
-            .iter()
-            .filter(|member| !member.is_learner && member.address() != Some(self.membership.address));
+        let Some(view) = LocalView::read(dir).await? else { return Ok(Vec::new()) };
         let ask = async |member: &Member| {
             let state = match member.address() {
                 Some(address) => self.state_of(address).await,
@@ -133,7 +115,7 @@ impl EtcdMembers {
             };
             Peer { name: member.name.clone(), state }
         };
-        Ok(futures::future::join_all(others.map(ask)).await)
+        Ok(join_all(view.other_voters().map(ask)).await)
     }
 
     async fn state_of(&self, address: IpAddr) -> PeerState {
@@ -143,11 +125,15 @@ impl EtcdMembers {
             Ok(Err(error)) => return PeerState::Unknown(error.to_string()),
             Err(_) => return PeerState::Unknown("connection timed out".into()),
         }
-        if self.list(address).await.is_ok() {
+        if self.has_quorum(address).await {
             return PeerState::HasQuorum;
         }
         let answer = self.call(address, "list", json!({})).await;
         answer.map_or_else(|error| PeerState::Unknown(error.to_string()), |_| PeerState::Running)
+    }
+
+    pub(crate) async fn has_quorum(&self, address: IpAddr) -> bool {
+        self.list(address).await.is_ok()
     }
 
     /// Whether the member at `address` answers.
@@ -171,27 +157,5 @@ impl EtcdMembers {
         let answer = tokio::time::timeout(TIMEOUT, server.call(&method, &request)).await;
         let answer = answer.unwrap_or_else(|_| Err("request timed out".into()));
         Ok(answer.map_err(|error| format!("etcd at {url}: {error}"))?)
-    }
-}
-
-/// One of those that have answered, if most have.
-fn of_majority(others: &[Option<IpAddr>]) -> Result<IpAddr, String> {
-    let (all, there) = (others.len(), others.iter().flatten().count());
-    others.iter().flatten().next().copied().filter(|_| there > all / 2).ok_or_else(|| match all {
-        0 => "it is the last control plane node".to_owned(),
-        _ => format!("etcd would lose quorum: only {there} of its {all} other members are reachable"),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_machine_goes_only_if_the_rest_can_decide() {
-        let up = Some(IpAddr::from([192, 0, 2, 1]));
-        for (others, goes) in [(&[][..], None), (&[up], up), (&[up, None], None), (&[None, up, up], up)] {
-            assert_eq!(of_majority(others).ok(), goes, "{others:?}");
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! What a machine of the control plane knows of its place among the others.
+//! A control plane node's record of its place among the others.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -8,29 +8,36 @@ use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
 use crate::MachineConfig;
+use crate::join::Departure;
 use crate::maintenance::state;
 
 const FILE: &str = "control-plane.json";
-/// Where a member of the store answers clients.
+/// etcd's client port.
 pub(super) const CLIENTS: u16 = 2379;
-const PEERS: u16 = 2380;
+pub(super) const PEERS: u16 = 2380;
+const ADVERTISE_ADDRESS: &str = "advertise-address";
 
 /// A machine's place in a control plane of several.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Membership {
     pub(crate) node: String,
-    /// Where the others reach it, for good.
+    /// Where the others reach it.
     pub(crate) address: IpAddr,
+    /// Whether a start has seen that this is the node's own address, and so may change with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_node_ip: bool,
     /// The machine that lets it in; the first has none.
     pub(crate) sponsor: Option<IpAddr>,
-    /// Whether its member of the store has got its vote.
+    /// Whether its etcd member has been promoted to a voter.
     pub(crate) votes: bool,
     /// Tells this etcd cluster from an earlier one at the same address, whose members may return.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     token: Option<String>,
-    secure_port: u16,
+    pub(super) secure_port: u16,
     authorization_mode: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) departure: Option<Departure>,
 }
 
 pub(super) fn url(address: IpAddr, port: u16) -> String {
@@ -43,10 +50,21 @@ impl Membership {
             machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
         let (address, secure_port) = (machine.advertise_address(), machine.control_plane.secure_port);
         let token = Some(uuid::Uuid::new_v4().to_string());
-        Self { node, address, sponsor: None, votes: false, token, secure_port, authorization_mode }
+        let (sponsor, departure) = (None, None);
+        Self {
+            node,
+            address,
+            is_node_ip: false,
+            sponsor,
+            votes: false,
+            token,
+            secure_port,
+            authorization_mode,
+            departure,
+        }
     }
 
-    /// That of a machine which this one lets in.
+    /// The membership of a machine that this one sponsors.
     pub(crate) fn next(&self, node: &str, address: IpAddr) -> Self {
         Self { node: node.to_owned(), address, sponsor: Some(self.address), votes: false, ..self.clone() }
     }
@@ -63,15 +81,22 @@ impl Membership {
         [state::FILE, FILE].iter().try_for_each(|file| json_file::remove(&dir.join(file)))
     }
 
-    /// Sets what all control plane nodes have agreed on, and the name by which they know this one.
+    /// Sets what all control plane nodes have agreed on, and the name by which they know this one. A stated advertise address stays,
+    /// for the start to follow.
     pub(crate) fn apply(&self, mut machine: MachineConfig) -> Result<MachineConfig, Failure> {
         let config = &mut machine.control_plane;
         config.authorization_modes =
             self.authorization_mode.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
-        (config.static_pods, config.advertise_address, config.secure_port) =
-            (true, Some(self.address), self.secure_port);
+        (config.static_pods, config.secure_port) = (true, self.secure_port);
+        machine.explicit.extend(config.advertise_address.map(|_| ADVERTISE_ADDRESS.to_owned()));
+        config.advertise_address.get_or_insert(self.address);
         machine.node.name = Some(self.node.clone());
         Ok(machine)
+    }
+
+    /// The advertise address that the machine stated before [`apply`](Self::apply).
+    pub(super) fn stated_address(machine: &MachineConfig) -> Option<IpAddr> {
+        machine.control_plane.advertise_address.filter(|_| machine.explicit.contains(ADVERTISE_ADDRESS))
     }
 
     /// The API server of one of the machines.
@@ -88,7 +113,7 @@ impl Membership {
         if self.address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
     }
 
-    /// What makes its etcd a member, whose certificates are in `pki`.
+    /// The flags that make its etcd a member, whose certificates are in `pki`.
     pub(crate) fn etcd_flags(&self, pki: &str) -> [String; 8] {
         // No node has a capital letter in its name.
         let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEERS))).unwrap_or_default();

@@ -1,6 +1,6 @@
-//! How the first machine takes its seat while it runs.
+//! The first machine becomes one of several control plane nodes while it runs.
 //!
-//! Only the running process knows its flags. It is asked by an empty file, and answers with a seat, or with the reason against in that file. A signal could
+//! Only the running process knows its flags. It is asked by an empty file, and answers with a membership, or with the reason against in that file. A signal could
 //! carry no answer, and would end a process that is still starting.
 
 use std::fs;
@@ -17,7 +17,7 @@ use crate::{MachineConfig, Runtime, Store};
 
 const REQUEST_FILE: &str = "control-plane.wish";
 
-/// The seat of the machine with this folder, once its roles work; the first is asked to take one.
+/// The membership of the machine with this data directory, once its roles work. The first machine is asked to create one.
 pub(crate) async fn ask(dir: &Path, admin: &Client) -> Result<Membership, Failure> {
     // A cluster that does not run is named at once.
     admin.apiserver_version().await?;
@@ -49,7 +49,7 @@ async fn request(dir: &Path) -> Result<Membership, Failure> {
     Ok(answer??)
 }
 
-/// Waits until this machine has been asked to take a seat, and has. It counts from the next start on.
+/// Waits until this machine has been asked to create its membership, and has. It counts from the next start on.
 pub(crate) async fn asked(machine: &MachineConfig) -> Result<(), Failure> {
     let request = machine.data_dir.join(REQUEST_FILE);
     loop {
@@ -74,7 +74,7 @@ pub(crate) fn with_membership(machine: MachineConfig) -> Result<MachineConfig, F
     Ok(machine)
 }
 
-/// Why a machine with these flags can have no seat.
+/// Refuses a configuration that cannot be one of several control plane nodes.
 pub(super) fn check(machine: &MachineConfig) -> Result<(), String> {
     let obstacles = [
         (machine.runtime() != Runtime::Embedded, "needs the embedded runtime, and so root"),
@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(
             fs::read_dir(dir.path()).unwrap().count(),
             usize::from(answer.is_ok()),
-            "only the seat stays"
+            "only the membership stays"
         );
         answer
     }

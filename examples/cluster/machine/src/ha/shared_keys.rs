@@ -13,7 +13,7 @@ use kube_cluster_programs::state_dir::make_private;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{CertificateKey, Membership, promotion};
+use super::{CaPair, CertificateKey, Membership, promotion};
 use crate::MachineConfig;
 
 /// Below `pki`. With these each machine signs its own certificates.
@@ -21,7 +21,7 @@ const FILES: [&str; 7] =
     ["ca.crt", "ca.key", "sa.key", "front-proxy/ca.crt", "front-proxy/ca.key", "etcd/ca.crt", "etcd/ca.key"];
 const ADVICE: &str = "run `cluster token create --print-join-command --control-plane`; only the latest command it printed is valid";
 
-/// What these files hold.
+/// The contents of those files.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct SharedKeys([String; FILES.len()]);
 
@@ -45,7 +45,7 @@ impl SharedKeys {
         Ok(keys)
     }
 
-    /// Seals them, and the seat of this machine, into a Secret that goes with the Secret `token`.
+    /// Seals them, and this machine's membership, into a Secret that goes with the Secret `token`.
     pub(crate) async fn upload(
         &self,
         admin: &Client,
@@ -62,7 +62,7 @@ impl SharedKeys {
         Ok(key)
     }
 
-    /// The keys, and the seat that they give to the node with these flags. Changes nothing.
+    /// The keys, and the membership of the joining node. Changes nothing.
     pub(crate) async fn download(
         bootstrap_client: &Client,
         key: &CertificateKey,
@@ -78,6 +78,16 @@ impl SharedKeys {
             .ok_or_else(|| format!("--certificate-key does not decrypt the cluster's keys: {ADVICE}"))?;
         let (keys, sponsor): (Self, Membership) = serde_json::from_slice(&opened)?;
         Ok((keys, sponsor.next(node, machine.node_ip())))
+    }
+
+    /// Whether the data directory has all of them.
+    pub(crate) fn exist(dir: &Path) -> bool {
+        FILES.iter().all(|file| dir.join("pki").join(file).exists())
+    }
+
+    pub(crate) fn etcd_ca(&self) -> CaPair {
+        let [.., cert_pem, key_pem] = self.0.clone();
+        CaPair { cert_pem, key_pem }
     }
 
     pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {

@@ -27,6 +27,13 @@ fn best(machine: &MachineConfig) -> IpAddr {
     if found.is_loopback() && runs_pods(machine) { Fallbacks::ADDRESS } else { found }
 }
 
+/// The machine's current address, if it has one that other machines can reach.
+pub(crate) fn detected(machine: &MachineConfig) -> Option<IpAddr> {
+    let is_link_local = |address: &IpAddr| matches!(address, IpAddr::V4(address) if address.is_link_local());
+    Some(best(machine))
+        .filter(|found| !found.is_loopback() && *found != Fallbacks::ADDRESS && !is_link_local(found))
+}
+
 pub(super) fn start(
     machine: &MachineConfig,
     supervisor: &Supervisor,
@@ -106,8 +113,11 @@ pub(crate) async fn moved(machine: &MachineConfig) -> String {
     loop {
         sleep(POLL).await;
         let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(own));
+        // One of several control plane nodes cannot start without an address, so it keeps running until it has one.
+        let is_member = || Membership::read(&machine.data_dir).is_ok_and(|membership| membership.is_some());
+        let next = || if is_member() { detected(machine) } else { Some(best(machine)) };
         let Some(new) =
-            (machine.node.ip.is_none() && is_gone()).then(|| best(machine)).filter(|new| *new != own)
+            (machine.node.ip.is_none() && is_gone()).then(next).flatten().filter(|new| *new != own)
         else {
             lost = None;
             continue;
@@ -115,17 +125,13 @@ pub(crate) async fn moved(machine: &MachineConfig) -> String {
         let timeout = if new.is_loopback() || new == Fallbacks::ADDRESS { OUTAGE } else { POLL };
         if lost.get_or_insert_with(Instant::now).elapsed() >= timeout {
             let change = format!("this machine's address has changed from {own} to {new}");
-            let Some(obstacle) = obstacle(machine) else { return change };
-            tracing::warn!("{change}, which the node cannot follow: {obstacle}");
+            if machine.control_plane.store != Store::Memory {
+                return change;
+            }
+            tracing::warn!(
+                "{change}, which the node cannot follow: an in-memory store does not survive a restart"
+            );
             return std::future::pending().await;
         }
-    }
-}
-
-fn obstacle(machine: &MachineConfig) -> Option<&'static str> {
-    match Membership::read(&machine.data_dir) {
-        Ok(Some(_)) => Some("the other control plane nodes know it by the old one"),
-        _ => (machine.control_plane.store == Store::Memory)
-            .then_some("an in-memory store does not survive a restart"),
     }
 }

@@ -15,7 +15,7 @@ use kube_node::adapter::logind::Logind;
 use crate::{MachineConfig, Runtime, disabled, doctor, pod_network};
 use kube_cluster_compose::Supervisor;
 
-pub(super) use address::{moved, spared};
+pub(super) use address::{detected, moved, spared};
 pub(super) use firewall::of as firewall;
 
 /// Whether pods really run here.

@@ -7,11 +7,14 @@ use std::time::Duration;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use k8s_openapi::api::core::v1::Node;
+use kube::api::DynamicObject;
 use kube::client::Body;
 use kube::{Client, Config};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{client, json_file, kubeconfig, node_identity, reach};
-use kube_node::identity::{BootstrapToken, ClientIdentity, ClusterInfo, DiscoveryError, IdentityConfig};
+use kube_node::identity::{
+    BootstrapToken, ClientIdentity, ClusterInfo, DiscoveryError, IdentityConfig, KeyHash,
+};
 use serde_json::{Value, json};
 
 use super::JoinRequest;
@@ -20,72 +23,83 @@ use super::joined::Joined;
 use crate::settings::PublishedSettings;
 use crate::{MachineConfig, ranges};
 
-/// How to get what is typed here.
-const ADVICE: &str =
+pub(crate) const ADVICE: &str =
     "run `cluster token create --print-join-command` on a control plane node to get the command";
 const FIREWALL: &str = "Is the cluster running there, and is its port open in the firewall?";
 const INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
-/// Whoever answers may be anybody.
+/// The server is not verified when it answers.
 const MAX_INFO_BYTES: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Finds out which cluster this is, and what a node of it has to know.
-pub(super) async fn discover(machine: &MachineConfig, request: &JoinRequest) -> Result<Joined, Failure> {
-    let (Some(address), Some(token), Some(hash)) = (&request.address, &request.token, &request.ca_hash)
-    else {
-        let dir = machine.data_dir.display();
-        return Err(format!(
-            "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
-        )
-        .into());
+/// The three values of a printed join command.
+pub(crate) struct Invitation<'a> {
+    pub(super) address: &'a str,
+    pub(super) token: &'a BootstrapToken,
+    pub(super) ca_hash: KeyHash,
+}
+
+/// A cluster that the token and the CA hash have verified.
+pub(crate) struct Discovered {
+    pub(crate) info: ClusterInfo,
+    pub(crate) settings: PublishedSettings,
+    /// The Node with the joining machine's name, if there is one.
+    pub(crate) node: Option<DynamicObject>,
+}
+
+/// Token discovery. It changes nothing.
+pub(crate) async fn discover(invitation: &Invitation<'_>, node: &str) -> Result<Discovered, Failure> {
+    let (server, Invitation { token, ca_hash, .. }) = (url(invitation.address)?, invitation);
+    // The server is not verified yet: it gets no credentials, and its answer is checked.
+    let mut anonymous = Config::new(server.parse()?);
+    (anonymous.accept_invalid_certs, anonymous.root_cert) = (true, Some(Vec::new()));
+    let published = ask(&server, anonymous).await?;
+    let info = ClusterInfo::verified(&published, token, ca_hash).map_err(|why| distrust(&server, &why))?;
+    let client = bootstrap_client(&info.server, &info.ca_pem, token).await?;
+    let read = async {
+        Ok::<_, Failure>((
+            PublishedSettings::fetch(&client).await?,
+            objects::all::<Node>(&client).get_opt(node).await?,
+        ))
     };
-    let name = machine.node_name();
-    check_name(&name)?;
-    let server = url(address)?;
-    // Who it is is not known yet: nothing is sent but the question, and the answer is not believed.
-    let mut anybody = Config::new(server.parse()?);
-    (anybody.accept_invalid_certs, anybody.root_cert) = (true, Some(Vec::new()));
-    let published = ask(&server, anybody).await?;
-    let info = ClusterInfo::verified(&published, token, hash).map_err(|why| distrust(&server, &why))?;
-    let bootstrap_client = bootstrap_client(&info.server, &info.ca_pem, token).await?;
-    let settings =
-        PublishedSettings::fetch(&bootstrap_client).await.map_err(|error| told(&info.server, error))?;
-    refuse_taken(&bootstrap_client, &name, &info.server).await?;
-    let joined = Joined::new(info, settings, machine);
+    let (settings, node) = read.await.map_err(|error| discovery_failed(&info.server, &error))?;
+    Ok(Discovered { info, settings, node })
+}
+
+/// Refuses a cluster whose ranges overlap this machine's networks.
+pub(crate) fn check_ranges(joined: &Joined, machine: &MachineConfig) -> Result<(), Failure> {
     let own = joined.apply(machine.clone());
     let server =
         joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
     ranges::refuse_overlap(ranges::of(&own), &ranges::networks(&own)?, server.map(|server| server.ip()))?;
-    ranges::refuse_second_overlap(&own)?;
-    // What an attempt has left that did not come to its end, maybe with another cluster.
-    json_file::remove(&config(&joined, &machine.data_dir).dir)?;
-    Ok(joined)
+    ranges::refuse_second_overlap(&own)
 }
 
-/// The same node again, where its cluster is now: an address that is typed may be newer than what is known.
-pub(super) async fn again(
-    joined: Joined,
-    machine: &MachineConfig,
-    request: &JoinRequest,
-) -> Result<Joined, Failure> {
-    let mut joined = joined.again(machine, request.ca_hash)?;
-    let typed = request.address.as_deref().map(url).transpose()?;
-    let Some(typed) = typed.filter(|typed| *typed != joined.server) else { return Ok(joined) };
-    match known(&typed, &joined.ca).await {
-        Ok(info) => joined.server = info.server,
-        // What is typed may be of the first time, as in a unit of systemd.
-        Err(error) => tracing::warn!("{}; continuing with {}", reach::explained(&*error), joined.server),
-    }
-    Ok(joined)
-}
-
-/// What a server says whose CA is known.
-async fn known(server: &str, ca: &str) -> Result<ClusterInfo, Failure> {
+/// The cluster-info of a server that has a certificate of this CA.
+pub(crate) async fn with_known_ca(server: &str, ca: &str) -> Result<ClusterInfo, Failure> {
     let config = client::config(Joined::kubeconfig((server, ca), &json!({}))?).await?;
     Ok(ClusterInfo::read(&ask(server, config).await?)?)
 }
 
-/// What the cluster says of itself today, or has said before if it does not answer.
+/// Gets a client certificate for the token. Earlier certificates stay until it is issued.
+pub(crate) async fn request_certificate(
+    joined: &Joined,
+    dir: &Path,
+    token: &BootstrapToken,
+) -> Result<(), Failure> {
+    let credentials = client::config(bootstrap(&joined.server, &joined.ca, token)?).await?;
+    let (client, config) = (joined.servers().await?.client(credentials), config(joined, dir));
+    let unused = client.clone();
+    let requested = ClientIdentity::request(&config, &client, move |_| Ok(unused.clone())).await;
+    requested.map_err(|error| no_certificate(joined, &error.into()))?;
+    json_file::remove(&config.dir.join("kubelet-server-current.pem"))
+}
+
+fn no_certificate(joined: &Joined, error: &Failure) -> Failure {
+    let (node, server, why) = (&joined.node_name, &joined.server, reach::explained(&**error));
+    format!("node {node} failed to get a client certificate from {server}: {why}. {ADVICE}").into()
+}
+
+/// The cluster's current settings, or the saved ones if it does not answer.
 pub(super) async fn settings(joined: &Joined, node: &Client) -> PublishedSettings {
     let said = tokio::time::timeout(TIMEOUT, PublishedSettings::fetch(node)).await;
     said.ok().and_then(Result::ok).unwrap_or_else(|| joined.settings.clone())
@@ -99,9 +113,7 @@ pub(super) async fn identity(
     servers: &Servers,
 ) -> Result<ClientIdentity, Failure> {
     let (config, own) = (config(joined, &machine.data_dir), machine.data_dir.join("kubelet.kubeconfig"));
-    let file = config.client_file();
-    let user = json!({"client-certificate": file, "client-key": file});
-    let kubeconfig = serde_json::to_string_pretty(&Joined::kubeconfig((&joined.server, &joined.ca), &user)?)?;
+    let kubeconfig = serde_json::to_string_pretty(&joined.node_kubeconfig(&machine.data_dir)?)?;
     kubeconfig::replace(&own, &kubeconfig).map_err(|error| format!("{}: {error}", own.display()))?;
     let bootstrap = match &request.token {
         Some(token) => Some(bootstrap(&joined.server, &joined.ca, token)?),
@@ -109,18 +121,13 @@ pub(super) async fn identity(
     };
     let servers = servers.clone();
     let connect = move |config| Ok(servers.client(config));
-    node_identity::obtain_with(&own, bootstrap, &config, connect).await.map_err(|error| {
-        let why = reach::explained(&*error);
-        format!(
-            "node {} failed to get a client certificate from {}: {why}. {ADVICE}",
-            joined.node_name, joined.server
-        )
-        .into()
-    })
+    node_identity::obtain_with(&own, bootstrap, &config, connect)
+        .await
+        .map_err(|error| no_certificate(joined, &error))
 }
 
-/// Whose certificates are where.
-pub(super) fn config(joined: &Joined, dir: &Path) -> IdentityConfig {
+/// The names and the directory of the node's certificates.
+pub(crate) fn config(joined: &Joined, dir: &Path) -> IdentityConfig {
     let mut config = IdentityConfig::new(&joined.node_name, dir.join("kubelet/pki"));
     config.ips = joined.apply(MachineConfig::new(dir)).node_ips();
     config.seed = joined.node_name.bytes().fold(0, |seed, byte| seed * 31 % (1 << 40) + u64::from(byte));
@@ -128,7 +135,7 @@ pub(super) fn config(joined: &Joined, dir: &Path) -> IdentityConfig {
 }
 
 /// The API server at an address as people write it.
-fn url(address: &str) -> Result<String, Failure> {
+pub(crate) fn url(address: &str) -> Result<String, Failure> {
     let host = address.trim_start_matches("https://").trim_end_matches('/');
     let uri = format!("https://{host}").parse::<http::Uri>().ok().filter(|uri| uri.path() == "/");
     let uri = uri.filter(|uri| uri.host().is_some_and(|host| !host.is_empty()));
@@ -142,7 +149,7 @@ fn url(address: &str) -> Result<String, Failure> {
 }
 
 /// The API server takes no node of another name, which is better said before there is a certificate for it.
-fn check_name(name: &str) -> Result<(), Failure> {
+pub(crate) fn check_name(name: &str) -> Result<(), Failure> {
     let is_end = |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
     let is_part = |part: &str| {
         let bytes = part.as_bytes();
@@ -189,7 +196,7 @@ fn bootstrap(server: &str, ca: &str, token: &BootstrapToken) -> Result<kube::con
     Joined::kubeconfig((server, ca), &json!({"token": token}))
 }
 
-pub(super) async fn bootstrap_client(
+pub(crate) async fn bootstrap_client(
     server: &str,
     ca: &str,
     token: &BootstrapToken,
@@ -197,20 +204,8 @@ pub(super) async fn bootstrap_client(
     Ok(reach::client(client::config(bootstrap(server, ca, token)?).await?)?)
 }
 
-fn told(server: &str, error: Failure) -> Failure {
-    format!("token discovery at {server} failed: {}. {ADVICE}", reach::explained(&*error)).into()
-}
-
-/// A second machine of the same name would take the first one's pods.
-async fn refuse_taken(bootstrap_client: &Client, name: &str, server: &str) -> Result<(), Failure> {
-    let known = objects::all::<Node>(bootstrap_client).get_opt(name).await;
-    if known.map_err(|error| told(server, error.into()))?.is_none() {
-        return Ok(());
-    }
-    Err(format!(
-        "{server} has a node {name} already: choose another name with --node-name, or `kubectl delete node {name}` if that machine is gone"
-    )
-    .into())
+fn discovery_failed(server: &str, error: &Failure) -> Failure {
+    format!("token discovery at {server} failed: {}. {ADVICE}", reach::explained(&**error)).into()
 }
 
 #[cfg(test)]

@@ -1,17 +1,19 @@
-//! What a machine that has joined knows of its cluster and of itself, kept in its data folder.
+//! A joined machine's record of its cluster and of its own settings, in the data directory.
 
 use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kube::Client;
 use kube::config::Kubeconfig;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::{client, json_file};
-use kube_node::identity::{ClusterInfo, KeyHash};
+use kube_node::identity::ClusterInfo;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::failover::Servers;
+use super::{Departure, discover};
 use crate::fence::Epoch;
 use crate::settings::PublishedSettings;
 use crate::{ControlPlaneConfig, MachineConfig, NodeConfig, RoleConfig};
@@ -38,14 +40,26 @@ pub(crate) struct Joined {
     #[serde(default, rename = "options")]
     roles: RoleConfig,
     pub(crate) settings: PublishedSettings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) departure: Option<Departure>,
 }
 
 impl Joined {
     pub(crate) fn new(info: ClusterInfo, settings: PublishedSettings, machine: &MachineConfig) -> Self {
         let (server, ca, node_name) = (info.server, info.ca_pem, machine.node_name());
         let (node, roles) = (NodeConfig::default(), RoleConfig::default());
-        Self { server, others: Vec::new(), recovery: None, ca, node_name, node, roles, settings }
-            .with(machine)
+        Self {
+            server,
+            others: Vec::new(),
+            recovery: None,
+            ca,
+            node_name,
+            node,
+            roles,
+            settings,
+            departure: None,
+        }
+        .with(machine)
     }
 
     /// Remembers what `machine` sets.
@@ -57,12 +71,9 @@ impl Joined {
         }
     }
 
-    /// The same node again, unless `machine` or `ca_hash` is about another one.
-    pub(crate) fn again(self, machine: &MachineConfig, ca_hash: Option<KeyHash>) -> Result<Self, Failure> {
-        let hash = KeyHash::of_certificate(&self.ca)?;
-        if ca_hash.is_some_and(|other| other != hash)
-            || machine.node.name.as_ref().is_some_and(|other| *other != self.node_name)
-        {
+    /// The same node again, unless `machine` names another one.
+    pub(crate) fn again(self, machine: &MachineConfig) -> Result<Self, Failure> {
+        if machine.node.name.as_ref().is_some_and(|other| *other != self.node_name) {
             let (dir, name, server) = (machine.data_dir.display(), &self.node_name, &self.server);
             return Err(
                 format!("{dir} belongs to the node {name} of {server}: `cluster leave` ends that").into()
@@ -83,7 +94,19 @@ impl Joined {
         json_file::remove(&dir.join(FILE))
     }
 
-    /// The way to whichever API server answers.
+    /// The node's kubeconfig, which names the file of its client certificate.
+    pub(super) fn node_kubeconfig(&self, dir: &Path) -> Result<Kubeconfig, Failure> {
+        let file = discover::config(self, dir).client_file();
+        Self::kubeconfig((&self.server, &self.ca), &json!({"client-certificate": file, "client-key": file}))
+    }
+
+    /// The node as a client of whichever API server answers.
+    pub(crate) async fn node_client(&self, dir: &Path) -> Result<Client, Failure> {
+        let config = client::config(self.node_kubeconfig(dir)?).await?;
+        Ok(self.servers().await?.client(config))
+    }
+
+    /// The cluster's API servers, with one that answers in use.
     pub(crate) async fn servers(&self) -> Result<Servers, Failure> {
         let config = client::config(Self::kubeconfig((&self.server, &self.ca), &json!({}))?).await?;
         let servers = Servers::new(config, &self.ca, self.recovery);
@@ -119,6 +142,11 @@ impl Joined {
             "clusters": [{"name": "kubernetes", "cluster": cluster}], "users": [{"name": "node", "user": user}],
             "contexts": [{"name": "node", "context": context}]}))?)
     }
+
+    #[cfg(test)]
+    pub(crate) fn example() -> Self {
+        serde_json::from_str(tests::SNAPSHOT).unwrap()
+    }
 }
 
 #[cfg(test)]
@@ -126,7 +154,7 @@ mod tests {
     use super::*;
     use crate::{Part, Runtime};
 
-    const SNAPSHOT: &str = include_str!("../../snapshots/joined.json");
+    pub(super) const SNAPSHOT: &str = include_str!("../../snapshots/joined.json");
 
     #[test]
     fn saved_settings_match_their_snapshot() {
@@ -152,11 +180,8 @@ mod tests {
 
     #[test]
     fn setting_is_remembered_until_it_is_set_again() {
-        let dir = tempfile::tempdir().unwrap();
-        let pki = kube_api::pki::Pki::open(dir.path(), jiff::Timestamp::now()).unwrap();
-        let joined = Joined { ca: pki.ca_pem().into(), ..serde_json::from_str(SNAPSHOT).unwrap() };
-        let again =
-            |change: fn(&mut MachineConfig)| joined.clone().again(&MachineConfig::example(change), None);
+        let joined = Joined::example();
+        let again = |change: fn(&mut MachineConfig)| joined.clone().again(&MachineConfig::example(change));
         assert_eq!(again(|_| {}).unwrap(), joined);
         let machine = again(|machine| machine.node.kubelet_port = Some(10250))
             .unwrap()

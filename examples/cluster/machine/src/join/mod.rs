@@ -3,12 +3,12 @@
 //! The objects have the names that kubeadm gives them, so that a stock kubelet finds the same.
 
 mod ca_rotation;
-mod discover;
-mod enroll;
+pub(crate) mod discover;
 pub(crate) mod failover;
 mod former;
 mod joined;
 mod rbac;
+mod role;
 mod worker;
 
 use std::ffi::OsString;
@@ -16,19 +16,21 @@ use std::path::Path;
 
 use kube_cluster_compose::{Failure, Supervisor};
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::state_dir::StateDir;
 use kube_node::identity::{BootstrapToken, KeyHash};
 use tokio_util::sync::CancellationToken;
 
 use crate::ha::{self, CertificateKey, Membership};
 use crate::lifecycle::{self, Restart, Running};
 use crate::maintenance::state::State;
-use crate::{MachineConfig, encryption, maintenance, pki, start};
+use crate::procedure::join::Next;
+use crate::{MachineConfig, encryption, maintenance, pki, procedure, start};
 
 pub(crate) use ca_rotation::trust_changed;
+pub(crate) use discover::ADVICE;
 pub(crate) use former::{FORMER_JOIN_FILE, keep_settings, with_former_settings};
 pub(crate) use joined::Joined;
 pub(crate) use rbac::{APPROVER, BOOTSTRAPPERS, allow_joining, announce};
+pub(crate) use role::{Departure, Records, Role, refuse_joined};
 
 /// The cluster to join. A machine that has joined needs none of it again.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +46,10 @@ pub struct JoinRequest {
     pub certificate_key: Option<CertificateKey>,
     /// For a process whose arguments show the token to every user of the host: once it has joined, it starts again with these.
     pub restart_arguments: Option<Vec<OsString>>,
+    /// Lets a worker enroll again under a new CA, although the cluster has no record that shows it to be the same one.
+    pub force: bool,
+    /// Only check, and print the steps.
+    pub dry_run: bool,
 }
 
 /// Makes this machine a node of a cluster, or resumes as that, and runs until `shutdown`. Containers outlive that.
@@ -61,19 +67,18 @@ pub async fn join(
     let dir = machine.data_dir.clone();
     State::read(&dir)?;
     machine.validate()?;
-    if dir.join("pki/ca.key").exists() && !has_joined(&dir) {
-        if former::was_restored(&dir) {
-            return start::run(machine, shutdown).await;
-        }
-        return Err(format!("{} belongs to this machine's own cluster: start `cluster` without `join`, or set --data-dir to another directory", dir.display()).into());
-    }
-    let _lock = StateDir::open(&dir)?;
     machine.maintenance = machine.maintenance.or_stored(&dir)?;
-    machine.maintenance.store(&dir)?;
-    lifecycle::run(shutdown, async |supervisor, progress| {
-        start(machine, &request, supervisor, progress).await
-    })
-    .await
+    let next = shutdown.run_until_cancelled(Box::pin(procedure::join::run(&machine, &request))).await;
+    match next.ok_or("interrupted while starting")?? {
+        Next::Nothing => Ok(()),
+        Next::StartOwnCluster => start::run(machine, shutdown).await,
+        Next::StartNode { joined, lock: _lock } => {
+            lifecycle::run(shutdown, async |supervisor, progress| {
+                start(machine, *joined, &request, supervisor, progress).await
+            })
+            .await
+        }
+    }
 }
 
 /// Whether the machine with this data directory has joined a cluster, and so is started by [`join`].
@@ -83,15 +88,14 @@ pub fn has_joined(data_dir: &Path) -> bool {
 
 async fn start(
     stated: MachineConfig,
+    joined: Joined,
     request: &JoinRequest,
     supervisor: &Supervisor,
     progress: &mut Progress,
 ) -> Result<Running, Failure> {
-    let joined = enroll::enroll(&stated, request).await?;
     let (name, server) = (joined.node_name.clone(), joined.server.clone());
     let (machine, assembly) = match Membership::read(&stated.data_dir)? {
         Some(membership) => {
-            joined.write(&stated.data_dir)?;
             request.hide_token()?;
             let mut machine = control_plane_config(stated, &joined)?;
             maintenance::prepare(&machine).await?;
@@ -120,22 +124,16 @@ fn control_plane_config(stated: MachineConfig, joined: &Joined) -> Result<Machin
 }
 
 impl JoinRequest {
+    pub(crate) fn invitation(&self) -> Option<discover::Invitation<'_>> {
+        Some(discover::Invitation {
+            address: self.address.as_deref()?,
+            token: self.token.as_ref()?,
+            ca_hash: self.ca_hash?,
+        })
+    }
+
     /// Called once the machine can start without the token, which may be valid for longer than it takes to join.
     fn hide_token(&self) -> Result<(), Failure> {
         self.restart_arguments.clone().map_or(Ok(()), |arguments| Err(Restart::with_arguments(arguments)))
-    }
-}
-
-/// Keeps a machine that has joined a cluster from starting one of its own in the same folder.
-pub(crate) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
-    match Joined::read(dir)? {
-        None => Ok(()),
-        Some(joined) => Err(format!(
-            "{} belongs to the node {} of {}: `cluster join` runs it, `cluster leave` ends that",
-            dir.display(),
-            joined.node_name,
-            joined.server
-        )
-        .into()),
     }
 }

@@ -27,7 +27,6 @@ pub(super) async fn start(
     supervisor: &Supervisor,
     progress: &mut Progress,
 ) -> Result<(MachineConfig, Assembly), Failure> {
-    stated.roles.check_worker()?;
     if stated.backends.changes_control_plane() {
         tracing::info!("this program's store and control plane changes do not apply to a worker");
     }

@@ -9,17 +9,20 @@ use kube_cluster_compose::{Failure, objects};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-/// Between two looks at the pods.
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Lets the node take no more pods and evicts those that it has; waits until they have ended.
+/// Cordons the node, evicts its pods, and waits until they have ended.
 pub(super) async fn drain(client: &Client, node: &str, timeout: Duration) -> Result<(), Failure> {
     let unschedulable = Patch::Merge(json!({"spec": {"unschedulable": true}}));
-    objects::all::<Node>(client).patch(node, &PatchParams::default(), &unschedulable).await?;
+    match objects::all::<Node>(client).patch(node, &PatchParams::default(), &unschedulable).await {
+        // It has not registered yet, or was deleted.
+        Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
+        cordoned => cordoned.map(drop)?,
+    }
     let (pods, began) = (Api::<Pod>::all(client.clone()), Instant::now());
     let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
     loop {
-        let left: Vec<_> = pods.list(&on_node).await?.into_iter().filter(goes).collect();
+        let left: Vec<_> = pods.list(&on_node).await?.into_iter().filter(needs_eviction).collect();
         if left.is_empty() {
             return Ok(());
         }
@@ -34,7 +37,7 @@ pub(super) async fn drain(client: &Client, node: &str, timeout: Duration) -> Res
         for pod in left.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
             evict(client, pod).await?;
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -42,8 +45,7 @@ fn name(pod: &Pod) -> String {
     format!("{}/{}", pod.namespace().unwrap_or_default(), pod.name_any())
 }
 
-/// Whether a pod has to go first: not one that has ended, nor one that every node has.
-fn goes(pod: &Pod) -> bool {
+fn needs_eviction(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     let is_daemon = pod.owner_references().iter().any(|owner| owner.kind == "DaemonSet");
     let is_mirror = pod.annotations().contains_key("kubernetes.io/config.mirror");
@@ -64,14 +66,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_of_daemons_and_those_that_have_ended_hold_up_nobody() {
+    fn drain_skips_daemon_set_pods_and_finished_ones() {
         let pod = |owner: &str, phase: &str| {
             let owner = json!({"apiVersion": "apps/v1", "kind": owner, "name": "o", "uid": "u"});
             let pod =
                 json!({"metadata": {"name": "p", "ownerReferences": [owner]}, "status": {"phase": phase}});
             serde_json::from_value::<Pod>(pod).unwrap()
         };
-        assert!(goes(&pod("ReplicaSet", "Running")) && goes(&pod("Job", "Pending")));
-        assert!(!goes(&pod("DaemonSet", "Running")) && !goes(&pod("Job", "Succeeded")));
+        assert!(needs_eviction(&pod("ReplicaSet", "Running")) && needs_eviction(&pod("Job", "Pending")));
+        assert!(!needs_eviction(&pod("DaemonSet", "Running")) && !needs_eviction(&pod("Job", "Succeeded")));
     }
 }

@@ -16,7 +16,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use crate::control_plane::ControlPlane;
-use crate::ha::{LABEL, Membership};
+use crate::ha::{LABEL, Membership, member_removal};
 use crate::readiness::{is_ready_in_time, until};
 use crate::{MachineConfig, control_plane, join, metrics};
 
@@ -34,6 +34,9 @@ pub(super) async fn start(
     supervisor.spawn("volumes", volumes.run(supervisor.shutdown()));
     if let Some(node) = membership.as_ref().map(|membership| membership.node.clone()) {
         assembly.reconcile("the node's control plane label", move |admin| label(admin, node.clone())).await;
+        let dir = machine.data_dir.clone();
+        let record = move |admin| member_removal::record(dir.clone(), admin);
+        assembly.reconcile_once("the record of the etcd members' Nodes", record).await;
     }
     let info = ClusterInfo::new(machine.server(), pki.ca_pem());
     let controllers = ClusterControllers { api: assembly.clone(), info, machine: machine.clone() };
@@ -58,7 +61,7 @@ fn manager(assembly: &Assembly) -> ControllerManager {
         .acting_as(move |account| accounts.controller(account))
 }
 
-/// What one machine does for all.
+/// The controllers that only the elected machine runs.
 struct ClusterControllers {
     api: Assembly,
     info: ClusterInfo,
@@ -87,7 +90,8 @@ impl ClusterControllers {
     async fn lead(&self, until: CancellationToken) -> Result<(), Failure> {
         let admin = self.api.admin();
         let told = until.run_until_cancelled(written(|| join::announce(&admin, &self.info)));
-        tokio::join!(told, self.work(until.clone())).1
+        let members = until.run_until_cancelled(member_removal::run(&self.machine.data_dir, &admin));
+        tokio::join!(told, members, self.work(until.clone())).2
     }
 
     async fn work(&self, until: CancellationToken) -> Result<(), Failure> {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ const GRACE: Duration = Duration::from_secs(10);
 /// Puts a manifest of these roles into the folder. One that was there, or was put aside, stays as somebody has edited it.
 pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<(), Failure> {
     fs::create_dir_all(folder)?;
+    readdress(folder, plan.advertise_address)?;
     for &role in roles {
         let (path, aside) = (folder.join(format!("{role}.yaml")), folder.join(format!("{role}.yaml.old")));
         if !path.exists() && aside.exists() {
@@ -54,12 +56,44 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<()
     Ok(())
 }
 
-/// The kubelet never sees half of a manifest.
+/// Replaces the address for which the manifests were written. etcd's manifest records it, and so is changed last.
+fn readdress(dir: &Path, new: IpAddr) -> Result<(), Failure> {
+    const NAMES: [&str; 4] = ["kube-apiserver.yaml", "kube-apiserver.yaml.old", "etcd.yaml.old", "etcd.yaml"];
+    let texts = NAMES.map(|name| fs::read_to_string(dir.join(name)).ok());
+    let Some(old) = texts.iter().rev().flatten().find_map(|text| advertised(text)).filter(|old| *old != new)
+    else {
+        return Ok(());
+    };
+    let flags = |address| {
+        let url = |port| format!("=https://{}", SocketAddr::new(address, port));
+        [
+            format!("--advertise-address={address}\n"),
+            format!("--advertise-client-urls{}", url(2379)),
+            url(2380),
+        ]
+    };
+    for (name, text) in NAMES.iter().zip(texts).filter_map(|(name, text)| Some((name, text?))) {
+        let changes = flags(old).into_iter().zip(flags(new));
+        replace(dir, name, &changes.fold(text, |text, (old, new)| text.replace(&old, &new)))?;
+    }
+    Ok(())
+}
+
+fn advertised(etcd_manifest: &str) -> Option<IpAddr> {
+    let (_, value) = etcd_manifest.split_once("--advertise-client-urls=https://")?;
+    Some(value.lines().next()?.trim_end_matches(['"', '\'']).parse::<SocketAddr>().ok()?.ip())
+}
+
 pub(super) fn put(folder: &Path, role: &str, text: &str) -> Result<(), Failure> {
-    let fresh = folder.join(format!(".{role}.yaml"));
+    replace(folder, &format!("{role}.yaml"), text)
+}
+
+/// The kubelet never sees half of a manifest.
+fn replace(folder: &Path, name: &str, text: &str) -> Result<(), Failure> {
+    let fresh = folder.join(format!(".{name}"));
     fs::write(&fresh, text)?;
     fs::File::open(&fresh)?.sync_all()?;
-    Ok(fs::rename(&fresh, folder.join(format!("{role}.yaml")))?)
+    Ok(fs::rename(&fresh, folder.join(name))?)
 }
 
 /// Ends those of these roles that still run as static pods of an earlier start, and puts their manifests aside. Whether there were any.
@@ -125,6 +159,31 @@ mod tests {
         membership.votes = true;
         write(folder.path(), &Plan { membership: Some(&membership), ..plan("a") }, &ROLES).expect("written");
         assert!(text("etcd.yaml").contains("--initial-cluster-state=existing"));
+    }
+
+    #[test]
+    fn manifests_follow_a_new_address() {
+        let manifests = |addresses: &[&str]| {
+            let (dir, mut membership) = (tempfile::tempdir().unwrap(), Membership::example());
+            for address in addresses {
+                membership.address = address.parse().unwrap();
+                let plan = Plan {
+                    membership: Some(&membership),
+                    advertise_address: membership.address,
+                    ..plan("a")
+                };
+                write(dir.path(), &plan, &ROLES).unwrap();
+            }
+            let text = ROLES
+                .map(|role| fs::read_to_string(dir.path().join(format!("{role}.yaml"))).unwrap())
+                .concat();
+            Vec::from_iter(text.lines().filter(|line| !line.contains("cluster-token")).map(str::to_owned))
+        };
+        for [old, new] in
+            [["192.0.2.1", "192.0.2.12"], ["127.0.0.1", "192.0.2.1"], ["2001:db8::1", "2001:db8::2"]]
+        {
+            assert_eq!(manifests(&[old, new]), manifests(&[new]));
+        }
     }
 
     #[test]

@@ -24,9 +24,10 @@ use kube_cluster_programs::{demo_image, etcd_member};
 use kube_node::seam::Runtime as Seam;
 
 use crate::control_plane::ControlPlane;
-use crate::ha::{EtcdMembers, Membership};
+use crate::ha::{EtcdMembers, Membership, address_change};
+use crate::lifecycle::Restart;
 use crate::node::NodeRole;
-use crate::{MachineConfig, Runtime, maintenance, node, pki, pod_network, ranges};
+use crate::{MachineConfig, Runtime, host_setup, maintenance, node, pki, pod_network, ranges};
 use manifests::Plan;
 
 pub(super) use manifest_dir::stop;
@@ -44,6 +45,25 @@ pub(super) async fn start(
 ) -> Result<ControlPlane, Failure> {
     if machine.runtime() != Runtime::Embedded {
         return Err("--static-pods: their image is made for the embedded runtime, which needs root".into());
+    }
+    address_change::settle(machine, progress).await?;
+    tokio::select! {
+        started = Box::pin(start_at_address(machine, supervisor, progress)) => started,
+        // The start would wait for an API server at the old address.
+        change = host_setup::moved(machine) => Err(Restart::because(change)),
+    }
+}
+
+async fn start_at_address(
+    machine: &MachineConfig,
+    supervisor: &Supervisor,
+    progress: &mut Progress,
+) -> Result<ControlPlane, Failure> {
+    if let Some(membership) = Membership::read(&machine.data_dir)? {
+        supervisor.spawn_until_shutdown(
+            "etcd peer URL",
+            address_change::publish_peer_url(machine.data_dir.clone(), membership),
+        );
     }
     let host = machine.node_name();
     pki::write_all(machine)?;
@@ -117,11 +137,12 @@ async fn bring_up(
         return tokio::try_join!(enter(machine, plan, membership), agent).map(|((), node)| node);
     }
     manifest_dir::write(&machine.manifests(), plan, &ROLES)?;
-    if plan.membership.is_some() {
+    if let Some(membership) = plan.membership {
         // After a power cut the others may come at any time.
         return tokio::select! {
             ready = agent => ready,
             removed = maintenance::removed(&machine.data_dir) => Err(removed),
+            unreachable = address_change::unreachable(membership) => Err(unreachable),
         };
     }
     let logs = machine.data_dir.join("logs");
@@ -133,7 +154,7 @@ async fn bring_up(
 /// Makes this machine's store a member with a vote. The other roles come after that, for a learner does not serve them.
 async fn enter(machine: &MachineConfig, plan: &Plan<'_>, membership: &Membership) -> Result<(), Failure> {
     let (members, folder) = (EtcdMembers::new(&machine.data_dir, membership)?, machine.manifests());
-    if !folder.join("etcd.yaml").exists() {
+    if !folder.join("etcd.yaml").exists() && !maintenance::store::exists(&machine.data_dir) {
         members.add().await?;
     }
     manifest_dir::write(&folder, plan, &["etcd"])?;

@@ -40,6 +40,12 @@ pub(super) struct JoinFlags {
     /// The key that decrypts the cluster's keys, for --control-plane.
     #[arg(long, requires = "control_plane", value_name = "KEY")]
     certificate_key: Option<CertificateKey>,
+    /// Check what can be checked, print the steps, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// On a worker that missed a rotation of the CA: enroll again, although the cluster has no record of this node.
+    #[arg(long)]
+    force: bool,
     /// Directory for all state: certificates, images, containers.
     #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
     data_dir: PathBuf,
@@ -84,10 +90,15 @@ impl JoinFlags {
         machine::join(assign!(config; backends), request, shutdown).await
     }
 
+    /// Whether it has a flag that must not be repeated at every start.
+    pub(super) fn is_one_time(&self) -> bool {
+        self.dry_run || self.force
+    }
+
     #[rustfmt::skip]
     pub(crate) fn into_config(self) -> (MachineConfig, JoinRequest) {
         let Self {
-            address, token, ca_hash, control_plane: _, certificate_key,
+            address, token, ca_hash, control_plane: _, certificate_key, dry_run, force,
             node_name: name, node_ip: ip, second_family, network: cni, runtime, cgroup_driver, kubelet_port, images,
             no_firewall_rules, data_dir, options, maintenance, cluster, typed,
         } = self;
@@ -96,7 +107,7 @@ impl JoinFlags {
             name, ip, second_ip, cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules);
         let (roles, maintenance, cluster, explicit) = (options.into(), maintenance.into(), cluster.into(), typed.names());
         let config = assign!(MachineConfig::new(data_dir); node, roles, maintenance, cluster, explicit);
-        (config, assign!(JoinRequest::default(); address, token, ca_hash, certificate_key))
+        (config, assign!(JoinRequest::default(); address, token, ca_hash, certificate_key, dry_run, force))
     }
 }
 

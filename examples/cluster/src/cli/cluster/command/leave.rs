@@ -21,12 +21,16 @@ pub(super) struct LeaveFlags {
     /// Leave even if the drain fails or the cluster is unreachable; then remove the Node with `kubectl delete node`.
     #[arg(long)]
     force: bool,
+    /// Check what can be checked, print the steps, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl LeaveFlags {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (dir, Self { data_dir, timeout, force }) = (self.data_dir.clone(), self);
-        assign!(Leave::default(); data_dir, timeout, force).run().await?;
-        service::uninstall_for(&dir).await
+        let (dir, Self { data_dir, timeout, force, dry_run }) = (self.data_dir.clone(), self);
+        assign!(Leave::default(); data_dir, timeout, force, dry_run)
+            .run_with(async || service::uninstall_for(&dir).await)
+            .await
     }
 }

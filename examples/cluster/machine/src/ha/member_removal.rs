@@ -1,0 +1,94 @@
+//! Removes the etcd member of a control plane node whose Node was deleted.
+//!
+//! A missing Node is no evidence by itself: a joining member has none yet. So a ConfigMap records which Node each member has had. A
+//! finalizer on the Node would do that too, but would block `kubectl delete node` after a restore, where nobody removes it.
+
+mod plan;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
+use kube::Client;
+use kube::api::{Api, DynamicObject, Patch, PatchParams};
+use kube_cluster_compose::{Failure, objects};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::Member;
+use crate::maintenance::store;
+use plan::{Facts, GracePeriod, MemberFacts};
+
+/// In `kube-system`: the UID of each member's Node, by member ID.
+const CONFIG_MAP: &str = "etcd-members";
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Records the members' Nodes. Each machine does so at its start, since the elected one may be lost before it has seen them.
+pub(crate) async fn record(dir: PathBuf, admin: Client) -> Result<(), Failure> {
+    write_records(&admin, &observe(&dir, &admin).await?).await
+}
+
+/// Runs on the elected control plane node, until it is dropped.
+pub(crate) async fn run(dir: &Path, admin: &Client) {
+    let mut grace = GracePeriod::default();
+    loop {
+        if let Err(error) = reconcile(dir, admin, &mut grace).await {
+            tracing::debug!(%error, "failed to compare the etcd members with the Nodes, retrying");
+            grace = GracePeriod::default();
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn reconcile(dir: &Path, admin: &Client, grace: &mut GracePeriod) -> Result<(), Failure> {
+    let facts = observe(dir, admin).await?;
+    if let Some(member) = grace.expired(plan::removal(&facts), Instant::now()) {
+        store::call(dir, "cluster/member/remove", json!({"ID": member.id})).await?;
+        let (name, id) = (&member.name, member.id.parse::<u64>()?);
+        tracing::warn!(
+            "removed the etcd member {name} ({id:x}): its Node was deleted, and it does not answer"
+        );
+    }
+    write_records(admin, &facts).await
+}
+
+async fn observe(dir: &Path, admin: &Client) -> Result<Facts, Failure> {
+    // Before the members, so that the record of one that has just joined is not taken for a stale one.
+    let map = config_maps(admin).get_opt(CONFIG_MAP).await?;
+    let records = map.and_then(|map| BTreeMap::deserialize(&map.data["data"]).ok()).unwrap_or_default();
+    let list = store::call(dir, "cluster/member/list", json!({"linearizable": true})).await?;
+    let members: Vec<Member> = Vec::deserialize(&list["members"])?;
+    let mut facts = Facts { records, members: Vec::new() };
+    for Member { id, name, is_learner, .. } in members.iter().cloned() {
+        let node_uid = node_uid(admin, &name).await?;
+        facts.members.push(MemberFacts { id, name, is_learner, node_uid, is_listening: true });
+    }
+    if plan::needs_probe(&facts) {
+        let answers = join_all(members.iter().map(Member::is_listening)).await;
+        facts.members.iter_mut().zip(answers).for_each(|(member, answer)| member.is_listening = answer);
+    }
+    Ok(facts)
+}
+
+async fn node_uid(admin: &Client, name: &str) -> Result<Option<String>, Failure> {
+    if name.is_empty() {
+        return Ok(None);
+    }
+    Ok(objects::all::<Node>(admin).get_metadata_opt(name).await?.and_then(|node| node.metadata.uid))
+}
+
+async fn write_records(admin: &Client, facts: &Facts) -> Result<(), Failure> {
+    let (changes, maps) = (plan::record_changes(facts), config_maps(admin));
+    if !changes.is_empty() {
+        objects::ensure(&maps, json!({"metadata": {"name": CONFIG_MAP}})).await?;
+        maps.patch(CONFIG_MAP, &PatchParams::default(), &Patch::Merge(json!({"data": changes}))).await?;
+    }
+    Ok(())
+}
+
+fn config_maps(admin: &Client) -> Api<DynamicObject> {
+    objects::namespaced::<ConfigMap>(admin, "kube-system")
+}

@@ -1,0 +1,163 @@
+//! Decides which etcd member to remove. Pure.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Longer than a restart of etcd's pod.
+const GRACE_PERIOD: Duration = Duration::from_secs(15);
+
+pub(super) struct Facts {
+    /// The UID of the Node that a member has had, by member ID.
+    pub(super) records: BTreeMap<String, String>,
+    pub(super) members: Vec<MemberFacts>,
+}
+
+pub(super) struct MemberFacts {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) is_learner: bool,
+    /// Of the Node with its name, if there is one.
+    pub(super) node_uid: Option<String>,
+    pub(super) is_listening: bool,
+}
+
+impl Facts {
+    fn others<'f>(&'f self, member: &'f MemberFacts) -> impl Iterator<Item = &'f MemberFacts> {
+        self.members.iter().filter(move |other| other.id != member.id)
+    }
+
+    fn namesakes<'f>(&'f self, member: &'f MemberFacts) -> impl Iterator<Item = &'f MemberFacts> {
+        self.others(member).filter(move |other| !other.name.is_empty() && other.name == member.name)
+    }
+}
+
+/// Whether anything depends on which members are listening. In a settled cluster nothing does.
+pub(super) fn needs_probe(facts: &Facts) -> bool {
+    facts.members.iter().any(|member| {
+        facts.records.get(&member.id) != member.node_uid.as_ref() || facts.namesakes(member).next().is_some()
+    })
+}
+
+/// A merge patch of the records.
+pub(super) fn record_changes(facts: &Facts) -> BTreeMap<&str, Option<&str>> {
+    let owns_node = |member: &&MemberFacts| {
+        let is_only_candidate =
+            !facts.records.contains_key(&member.id) && facts.namesakes(member).next().is_none();
+        member.node_uid.is_some() && (member.is_listening || is_only_candidate)
+    };
+    let changed = facts.members.iter().filter(owns_node);
+    let changed = changed.filter(|member| facts.records.get(&member.id) != member.node_uid.as_ref());
+    let stale = facts.records.keys().filter(|id| facts.members.iter().all(|member| member.id != **id));
+    changed
+        .map(|member| (&*member.id, member.node_uid.as_deref()))
+        .chain(stale.map(|id| (&**id, None)))
+        .collect()
+}
+
+/// A silent member whose Node was deleted or now belongs to another member, if the rest keep a quorum.
+pub(super) fn removal(facts: &Facts) -> Option<&MemberFacts> {
+    facts.members.iter().filter(|member| !member.is_listening).find(|member| {
+        let is_deleted = member.node_uid.is_none() && facts.records.contains_key(&member.id);
+        let is_replaced =
+            member.node_uid.is_some() && facts.namesakes(member).any(|other| other.is_listening);
+        let voters = Vec::from_iter(facts.others(member).filter(|other| !other.is_learner));
+        let listening = voters.iter().filter(|voter| voter.is_listening).count();
+        (is_deleted || is_replaced) && listening > voters.len() / 2
+    })
+}
+
+/// Delays a removal until the same member has been the candidate for some time without a break.
+#[derive(Default)]
+pub(super) struct GracePeriod(Option<(String, Instant)>);
+
+impl GracePeriod {
+    pub(super) fn expired<'m>(
+        &mut self,
+        candidate: Option<&'m MemberFacts>,
+        now: Instant,
+    ) -> Option<&'m MemberFacts> {
+        self.0.take_if(|(id, _)| candidate.is_none_or(|member| member.id != *id));
+        let member = candidate?;
+        let (_, since) = self.0.get_or_insert_with(|| (member.id.clone(), now));
+        (now.duration_since(*since) >= GRACE_PERIOD).then_some(member)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each member as `NAME RECORD NODE STATE`, with `-` for nothing. Its ID is its position.
+    fn facts(members: &[&str]) -> Facts {
+        let mut facts = Facts { records: BTreeMap::new(), members: Vec::new() };
+        for (id, line) in members.iter().enumerate() {
+            let words = Vec::from_iter(line.splitn(4, ' '));
+            let word = |at: usize| (words[at] != "-").then(|| words[at].to_owned());
+            facts.records.extend(word(1).map(|uid| (id.to_string(), uid)));
+            facts.members.push(MemberFacts {
+                id: id.to_string(),
+                name: word(0).unwrap_or_default(),
+                is_learner: words[3].contains("learner"),
+                node_uid: word(2),
+                is_listening: words[3].contains("up"),
+            });
+        }
+        facts
+    }
+
+    #[test]
+    fn member_is_removed_only_on_positive_evidence() {
+        for (case, members, expected) in [
+            ("lost, and its Node deleted", &["c u - down"][..], Some("0")),
+            ("lost, with its Node", &["c u u down"], None),
+            ("alive, its Node deleted by mistake", &["c u - up"], None),
+            ("lost after it registered again", &["c u v down"], None),
+            ("added, never started", &["- - - down learner"], None),
+            ("promoted, and rebooting before it registered", &["c - - down"], None),
+            ("replaced under its name", &["c u v down", "c - v up"], Some("0")),
+            ("replaced before it was recorded", &["c - v down", "c - v up"], Some("0")),
+            ("replaced by a machine that is down too", &["c u v down", "c v v down"], None),
+            ("the rest would have no quorum", &["c u - down", "d w w down", "e x x down"], None),
+            (
+                "a learner is no part of a quorum",
+                &["c u - down", "d w w down", "e x x down", "f - - up learner"],
+                None,
+            ),
+        ] {
+            let facts = facts(&[members, &["a y y up", "b z z up"]].concat());
+            assert_eq!(removal(&facts).map(|member| &*member.id), expected, "{case}");
+            assert!(expected.is_none() || needs_probe(&facts), "{case}");
+        }
+    }
+
+    #[test]
+    fn member_records_follow_the_nodes() {
+        let mut facts =
+            facts(&["a - u up", "b v w up", "c x y down", "d - z down", "e - n down", "e - n up"]);
+        facts.records.insert("restored".into(), "u".into());
+        let expected =
+            [("0", Some("u")), ("1", Some("w")), ("3", Some("z")), ("5", Some("n")), ("restored", None)];
+        assert_eq!(record_changes(&facts), expected.into());
+    }
+
+    #[test]
+    fn settled_members_are_neither_probed_nor_written() {
+        let facts = facts(&["a u u up", "- - - down learner"]);
+        assert!(!needs_probe(&facts) && record_changes(&facts).is_empty());
+    }
+
+    #[test]
+    fn grace_period_starts_again_when_the_member_answers() {
+        let (facts, start, mut grace) = (facts(&["c u - down"]), Instant::now(), GracePeriod::default());
+        let mut expired = |is_candidate: bool, seconds| {
+            grace
+                .expired(facts.members.first().filter(|_| is_candidate), start + Duration::from_secs(seconds))
+                .is_some()
+        };
+        let seen =
+            [expired(true, 0), expired(false, 10), expired(true, 20), expired(true, 30), expired(true, 35)];
+        assert_eq!(seen, [false, false, false, false, true]);
+    }
+}

@@ -1,0 +1,154 @@
+//! Applies the steps of leaving.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Node;
+use kube::Client;
+use kube::api::DeleteParams;
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::reach;
+use kube_cluster_programs::state_dir::{StateDir, holder};
+use rustix::process::{Signal, kill_process};
+use tokio::time::{Instant, sleep};
+
+use super::plan::{Facts, Step, refusal};
+use super::{Leave, files};
+use crate::ha::EtcdMembers;
+use crate::join::{Departure, Records, Role};
+use crate::procedure::drain::drain;
+use crate::static_pods::ROLES;
+use crate::{MachineConfig, clean, pki, static_pods};
+
+/// How long the node's process may take to end.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) struct Executor<'a, F> {
+    leave: &'a Leave,
+    records: &'a Records,
+    facts: &'a Facts,
+    remove_service: F,
+    lock: Option<StateDir>,
+    server: String,
+    /// `--force` has passed over a failed removal of the etcd member, so the data is kept although the plan deletes it.
+    is_still_member: bool,
+}
+
+impl<'a, F: AsyncFn() -> Result<(), Failure>> Executor<'a, F> {
+    pub(super) fn new(
+        leave: &'a Leave,
+        records: &'a Records,
+        facts: &'a Facts,
+        remove_service: F,
+    ) -> Result<Self, Failure> {
+        let lock =
+            (!facts.is_running && !leave.dry_run).then(|| StateDir::open(&leave.data_dir)).transpose()?;
+        Ok(Self {
+            leave,
+            records,
+            facts,
+            remove_service,
+            lock,
+            server: facts.server.clone(),
+            is_still_member: false,
+        })
+    }
+
+    /// An API server of the cluster that the machine has left.
+    pub(super) fn server(&self) -> &str {
+        &self.server
+    }
+
+    pub(super) async fn apply(&mut self, step: Step) -> Result<(), Failure> {
+        let dir = self.leave.data_dir.as_path();
+        match step {
+            Step::Override(obstacle) => Progress::new().say(&format!("  continuing: {obstacle}")),
+            Step::Drain { server } => self.unless_forced(self.drain(&server).await)?,
+            Step::StopProcess => self.lock = Some(stop_process(dir).await?),
+            Step::DeleteNode { server } => self.unless_forced(self.delete_node(&server).await)?,
+            Step::StopRoles => static_pods::stop(&self.machine()?, &ROLES[1..]).await.map(drop)?,
+            Step::RemoveMember { id, through } => {
+                let removed = self.remove_member(&id, through).await;
+                self.is_still_member = removed.is_err();
+                self.unless_forced(removed)?;
+            }
+            Step::RecordDeparture(Departure { server, keeps_data }) => {
+                self.server.clone_from(&server);
+                files::record_departure(
+                    dir,
+                    Departure { server, keeps_data: keeps_data || self.is_still_member },
+                )?;
+            }
+            Step::CleanHost => clean::clean_locked(&self.machine()?).await?,
+            Step::SetDataAside => files::set_data_aside(dir)?,
+            Step::RemoveFiles if self.is_still_member => {
+                files::set_data_aside(dir).and_then(|()| files::remove(dir))?
+            }
+            Step::RemoveFiles => files::remove(dir)?,
+            Step::RemoveService => (self.remove_service)().await?,
+            Step::Forget => files::forget(dir)?,
+        }
+        Ok(())
+    }
+
+    fn machine(&self) -> Result<MachineConfig, Failure> {
+        match (&self.records.joined, &self.records.membership) {
+            (Some(joined), None) => Ok(joined.apply(MachineConfig::new(&self.leave.data_dir))),
+            _ => MachineConfig::stored(&self.leave.data_dir),
+        }
+    }
+
+    async fn client(&self, server: &str) -> Result<Client, Failure> {
+        match (self.records.role, &self.records.joined) {
+            (Role::Worker | Role::Enrolling, Some(joined)) => joined.node_client(&self.leave.data_dir).await,
+            _ => pki::admin_of(&self.machine()?, server).await,
+        }
+    }
+
+    async fn drain(&self, server: &str) -> Result<(), Failure> {
+        let (node, mut progress) = (&self.facts.node, Progress::new());
+        progress.say(&format!("draining node {node}"));
+        drain(&self.client(server).await?, node, Duration::from_secs(self.leave.timeout)).await?;
+        progress.ready("pods", "none is left");
+        Ok(())
+    }
+
+    async fn delete_node(&self, server: &str) -> Result<(), Failure> {
+        let nodes = objects::all::<Node>(&self.client(server).await?);
+        match nodes.delete(&self.facts.node, &DeleteParams::default()).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            deleted => Ok(deleted.map(drop)?),
+        }
+    }
+
+    async fn remove_member(&self, id: &str, through: IpAddr) -> Result<(), Failure> {
+        let membership = self.records.membership.as_ref().ok_or("this machine has no etcd member")?;
+        EtcdMembers::new(&self.leave.data_dir, membership)?.remove(id, through).await
+    }
+
+    fn unless_forced(&self, outcome: Result<(), Failure>) -> Result<(), Failure> {
+        let Err(error) = outcome else { return Ok(()) };
+        let obstacle = reach::explained(&*error);
+        if !self.leave.force {
+            return Err(refusal(&self.server, &obstacle).into());
+        }
+        Progress::new().say(&format!("  continuing: {obstacle}"));
+        Ok(())
+    }
+}
+
+/// Ends the process that has the data directory, and takes its lock.
+async fn stop_process(dir: &Path) -> Result<StateDir, Failure> {
+    if let Some(process) = holder(dir) {
+        kill_process(process, Signal::TERM).map_err(|error| format!("stopping the kubelet: {error}"))?;
+    }
+    let began = Instant::now();
+    loop {
+        match StateDir::open(dir) {
+            Err(_) if began.elapsed() <= STOP_TIMEOUT => sleep(Duration::from_millis(50)).await,
+            lock => return lock,
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Gathers the facts for leaving. It changes nothing.
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Node;
+use kube::api::DeleteParams;
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::{reach, state_dir};
+
+use super::Leave;
+use super::plan::{Api, Facts, MemberFacts, Standing};
+use crate::ha::{EtcdMembers, LocalView, Member, Membership};
+use crate::join::{Joined, Records, Role};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) async fn observe(leave: &Leave, records: &Records) -> Facts {
+    let dir = leave.data_dir.as_path();
+    let own_server = records.membership.as_ref().map(|own| own.server(own.address));
+    let joined_server = records.joined.as_ref().map(|joined| joined.server.clone());
+    let sponsor = records.membership.as_ref().and_then(|own| Some(own.server(own.sponsor?)));
+    let server = match records.role {
+        Role::Worker | Role::Enrolling => joined_server.or(sponsor),
+        _ => own_server.or(joined_server),
+    };
+    Facts {
+        dir: dir.to_owned(),
+        node: records.node().unwrap_or_default().to_owned(),
+        server: server.unwrap_or_default(),
+        standing: standing(dir, records).await,
+        is_running: state_dir::holder(dir).is_some(),
+        force: leave.force,
+    }
+}
+
+async fn standing(dir: &Path, records: &Records) -> Standing {
+    if let Some(departure) = records.departure() {
+        return Standing::Departed(departure.clone());
+    }
+    match (records.role, &records.joined, &records.membership) {
+        (Role::Worker | Role::Enrolling, Some(joined), membership) => Standing::Worker {
+            api: ask_api(dir, joined).await,
+            has_stray_keys: membership.is_none() && dir.join("pki/ca.key").exists(),
+        },
+        (Role::Enrolling, None, _) => Standing::Unregistered,
+        (_, _, Some(membership)) => {
+            Standing::Member(members(dir, membership).await.map_err(|error| reach::explained(&*error)))
+        }
+        _ => Standing::NotJoined,
+    }
+}
+
+async fn ask_api(dir: &Path, joined: &Joined) -> Api {
+    let delete = async {
+        let nodes = objects::all::<Node>(&joined.node_client(dir).await?);
+        match nodes.delete(&joined.node_name, &DeleteParams::default().dry_run()).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Api::Allows),
+            Err(kube::Error::Api(status)) if status.code == 403 => Ok(Api::Forbids(status.message.clone())),
+            answer => Ok::<_, Failure>(answer.map(|_| Api::Allows)?),
+        }
+    };
+    let answer = tokio::time::timeout(TIMEOUT, delete).await;
+    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs()).into()));
+    answer.unwrap_or_else(|error| Api::Unreachable(reach::explained(&*error)))
+}
+
+async fn members(dir: &Path, own: &Membership) -> Result<Vec<MemberFacts>, Failure> {
+    // A damaged store is a reason to leave.
+    let (etcd, local) = (EtcdMembers::new(dir, own)?, LocalView::read(dir).await.unwrap_or_default());
+    let known = local.iter().flat_map(LocalView::other_voters).filter_map(Member::address);
+    let candidates = Vec::from_iter(known.chain(own.sponsor).chain([own.address]));
+    let (members, has_quorum) = match (etcd.quorum_view(&candidates).await, &local) {
+        (Ok(view), _) => (view.members, true),
+        (Err(_), Some(local)) => (local.members.clone(), false),
+        (Err(error), None) => return Err(error),
+    };
+    let describe = async |member: Member| -> Result<MemberFacts, Failure> {
+        let address =
+            member.address().ok_or_else(|| format!("the etcd member {} has no IP address", member.name))?;
+        let is_own = match &local {
+            Some(local) => local.own_id == member.id,
+            // A machine that could not join because its address is taken must not remove the member that has it.
+            None => address == own.address && (member.name.is_empty() || member.name == own.node),
+        };
+        let Member { id, name, is_learner, .. } = member;
+        let has_quorum = has_quorum && !is_own && !is_learner && etcd.has_quorum(address).await;
+        Ok(MemberFacts { id, name, address, server: own.server(address), is_own, is_learner, has_quorum })
+    };
+    join_all(members.into_iter().map(describe)).await.into_iter().collect()
+}

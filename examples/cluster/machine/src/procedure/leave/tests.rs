@@ -1,0 +1,197 @@
+use std::path::Path;
+
+use super::executor::Executor;
+use super::plan::{Api, Facts, MemberFacts, Standing, Step, plan};
+use super::{Leave, observe};
+use crate::join::{Records, Role, refuse_joined};
+
+const LOCAL_STEPS: &str = "RecordDeparture CleanHost RemoveFiles RemoveService Forget";
+const LOCAL_STEPS_KEEPING: &str = "RecordDeparture CleanHost SetDataAside RemoveFiles RemoveService Forget";
+
+/// One member for each letter: this machine as a voter (`o`) or learner (`l`), another voter with a quorum (`q`) or without (`-`),
+/// another learner (`L`), or a voter that has taken this machine's name (`r`).
+fn members(letters: &str) -> Standing {
+    let member = |(letter, host): (char, u8)| MemberFacts {
+        id: host.to_string(),
+        name: if "olr".contains(letter) { "two".into() } else { format!("other-{host}") },
+        address: [192, 0, 2, host].into(),
+        server: format!("https://192.0.2.{host}:6443"),
+        is_own: "ol".contains(letter),
+        is_learner: "lL".contains(letter),
+        has_quorum: "qr".contains(letter),
+    };
+    Standing::Member(Ok(letters.chars().zip(1..).map(member).collect()))
+}
+
+fn worker(api: Api) -> Standing {
+    Standing::Worker { api, has_stray_keys: false }
+}
+
+fn facts(standing: Standing, is_running: bool, force: bool) -> Facts {
+    Facts {
+        dir: "/data".into(),
+        node: "two".into(),
+        server: "https://own".into(),
+        standing,
+        is_running,
+        force,
+    }
+}
+
+/// The names of the steps, or the refusal.
+fn outcome(facts: &Facts) -> String {
+    let name =
+        |step: &Step| String::from_iter(format!("{step:?}").chars().take_while(char::is_ascii_alphabetic));
+    plan(facts).map_or_else(|refusal| refusal, |steps| Vec::from_iter(steps.iter().map(name)).join(" "))
+}
+
+#[test]
+fn leave_of_a_healthy_machine_is_the_same_with_force() {
+    let as_member = "Drain StopProcess DeleteNode StopRoles RemoveMember";
+    for force in [false, true] {
+        for (standing, is_running, expected) in [
+            (worker(Api::Allows), true, "Drain StopProcess DeleteNode"),
+            (worker(Api::Allows), false, "DeleteNode"),
+            (Standing::Unregistered, true, "StopProcess"),
+            (members("oq"), true, as_member),
+            (members("qoq-"), true, as_member),
+            (members("qlL"), true, as_member),
+            (members("oqq"), false, "DeleteNode StopRoles RemoveMember"),
+            (members("oqr"), true, "StopProcess StopRoles RemoveMember"),
+        ] {
+            assert_eq!(outcome(&facts(standing, is_running, force)), format!("{expected} {LOCAL_STEPS}"));
+        }
+        assert!(outcome(&facts(Standing::NotJoined, true, force)).contains("has joined no cluster"));
+    }
+}
+
+#[test]
+fn leave_past_an_obstacle_needs_force_and_keeps_a_members_data() {
+    let as_member = format!("Override StopProcess StopRoles {LOCAL_STEPS_KEEPING}");
+    let cases: [(fn() -> Standing, _, _); 8] = [
+        (
+            || worker(Api::Unreachable("timed out".into())),
+            "timed out",
+            format!("Override StopProcess {LOCAL_STEPS}"),
+        ),
+        (
+            || worker(Api::Forbids("taints".into())),
+            "taints",
+            format!("Override Drain StopProcess {LOCAL_STEPS}"),
+        ),
+        (|| members("o"), "the last control plane node", as_member.clone()),
+        (|| members("oL"), "the last control plane node", as_member.clone()),
+        (|| members("oq-"), "etcd would lose quorum: only 1 of its 2", as_member.clone()),
+        (|| members("o--"), "etcd would lose quorum: only 0 of its 2", as_member.clone()),
+        (|| members("-l"), "etcd would lose quorum", as_member.clone()),
+        (|| Standing::Member(Err("refused".into())), "refused", as_member.clone()),
+    ];
+    for (standing, obstacle, forced) in cases {
+        let refusal = outcome(&facts(standing(), true, false));
+        assert!(refusal.contains(obstacle) && refusal.contains("--force"), "{refusal}");
+        assert_eq!(outcome(&facts(standing(), true, true)), forced, "{obstacle}");
+    }
+}
+
+#[test]
+fn leave_of_a_removed_member_spares_its_replacement() {
+    for (letters, force, expected) in [
+        ("qq", false, format!("StopProcess DeleteNode StopRoles {LOCAL_STEPS}")),
+        ("qq", true, format!("StopProcess DeleteNode StopRoles {LOCAL_STEPS_KEEPING}")),
+        ("qr", true, format!("StopProcess StopRoles {LOCAL_STEPS_KEEPING}")),
+    ] {
+        assert_eq!(outcome(&facts(members(letters), true, force)), expected);
+    }
+}
+
+/// A cluster that is only a model, around a real data directory.
+struct Model {
+    is_reachable: bool,
+    has_member: bool,
+    has_service: bool,
+}
+
+impl Model {
+    /// Observes, plans, and applies at most `limit` steps. Returns whether that was all.
+    async fn leave(&mut self, dir: &Path, limit: usize) -> bool {
+        let leave = Leave { data_dir: dir.into(), force: !self.is_reachable, ..Leave::default() };
+        let records = Records::read(dir).unwrap();
+        let facts = match (records.role, self.is_reachable) {
+            (Role::Leaving, _) => observe::observe(&leave, &records).await,
+            (Role::Worker, true) => facts(worker(Api::Allows), false, false),
+            (Role::Worker, false) => facts(worker(Api::Unreachable("down".into())), false, true),
+            (_, true) => facts(members(if self.has_member { "oqq" } else { "qq" }), false, false),
+            (_, false) => facts(members("o--"), false, true),
+        };
+        let steps = plan(&facts).unwrap();
+        let mut executor = Executor::new(&leave, &records, &facts, async || Ok(())).unwrap();
+        for step in steps.iter().take(limit).cloned() {
+            match step {
+                Step::DeleteNode { .. } | Step::StopRoles | Step::CleanHost => {}
+                Step::RemoveMember { .. } => self.has_member = false,
+                Step::RemoveService => self.has_service = false,
+                step => executor.apply(step).await.unwrap(),
+            }
+        }
+        limit >= steps.len()
+    }
+}
+
+fn entries(dir: &Path) -> Vec<String> {
+    let names = dir.read_dir().unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let mut names = Vec::from_iter(names);
+    names.sort();
+    names
+}
+
+#[tokio::test]
+async fn interrupted_leave_starts_as_nothing_else_and_completes() {
+    let roles = [Role::Worker, Role::FirstMember, Role::Learner, Role::ControlPlane];
+    for (role, is_reachable) in roles.into_iter().flat_map(|role| [(role, true), (role, false)]) {
+        for limit in 0.. {
+            let (temporary, case) = (role.example_dir(), format!("{role:?} after {limit} steps"));
+            let (dir, mut model) =
+                (temporary.path(), Model { is_reachable, has_member: true, has_service: true });
+            let is_done = model.leave(dir, limit).await;
+            if !is_done {
+                match Records::read(dir).unwrap().role {
+                    Role::Leaving => {
+                        assert!(refuse_joined(dir).unwrap_err().to_string().contains("interrupted"))
+                    }
+                    now => {
+                        assert!(now == role && dir.join("store").exists() == (role != Role::Worker), "{case}")
+                    }
+                }
+                assert!(model.leave(dir, usize::MAX).await);
+            }
+            assert!(Records::read(dir).unwrap().role == Role::New && !model.has_service, "{case}");
+            let (aside, rest): (Vec<_>, Vec<_>) =
+                entries(dir).into_iter().partition(|name| name.starts_with("left-"));
+            assert!(
+                rest.iter().all(|name| ["kubelet", "lock", "manifests", "node.json"].contains(&&**name)),
+                "{rest:?}"
+            );
+            let kept = Vec::from_iter(aside.iter().flat_map(|name| entries(&dir.join(name))));
+            assert_eq!(
+                kept.join(" "),
+                if is_reachable || role == Role::Worker { "" } else { "pki store" },
+                "{case}"
+            );
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn leave_dry_run_changes_nothing() {
+    // The example keys are empty, so nothing is sent anywhere.
+    for (role, is_allowed) in [(Role::New, false), (Role::First, false), (Role::ControlPlane, true)] {
+        let dir = role.example_dir();
+        let before = entries(dir.path());
+        let leave = Leave { data_dir: dir.path().into(), force: true, dry_run: true, ..Leave::default() };
+        assert_eq!(leave.run_with(async || Err("the service was removed".into())).await.is_ok(), is_allowed);
+        assert_eq!((entries(dir.path()), Records::read(dir.path()).unwrap().role), (before, role));
+    }
+}
