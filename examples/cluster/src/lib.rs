@@ -26,17 +26,31 @@
 //! | [`Runtime`](kube_node::seam::Runtime), [`StoragePlugin`](kube_node::seam::StoragePlugin), [`Dataplane`](kube_netproxy::Dataplane) | [`Node`] |
 //! | [`NetworkPlugin`](kube_node::seam::NetworkPlugin) | the runtime, which calls it: `Node::embedded` |
 //!
-//! Every role's crate is re-exported, as are `kube` and `k8s_openapi`, so this is the only dependency that a program needs beside tokio.
+//! [`wrap`] puts a store or runtime in front of another one. Every role's crate is re-exported, as are `kube` and `k8s_openapi`, so this is
+//! the only dependency that a program needs beside tokio.
+//!
+//! # Add-ons
+//! [`Builder::dns`], `Builder::ingress`, [`Builder::network_policies`] and [`Builder::metrics_api`] each start one, with its roles and objects.
+//!
+//! # A real cluster
+//! | you want | use |
+//! |---|---|
+//! | all that the program `cluster` does (PKI, pod network, join, backups), from a typed configuration | `machine::run` with a `machine::MachineConfig` |
+//! | that program's whole command line | `cli::cluster::Runner` |
+//!
+//! Both take your `machine::Backends`.
 //!
 //! # Features
 //! | feature | what it adds |
 //! |---|---|
 //! | `testing` (default) | [`TestCluster`] |
-//! | `v1_35` (default) | selects that version of `k8s-openapi`; turn it off to select another |
+//! | `v1_37` (default), `v1_36`, `v1_35` | selects that version of `k8s-openapi` |
 //! | `embedded` | the embedded container runtime |
+//! | `ingress` | the ingress |
 //! | `backup` | module `backup`: backup files, their retention, and restore |
 //! | `s3` | copies of backups in an S3 bucket |
-//! | `cli` | the programs `cluster`, `kubelet` and the others, with join, HA and static pods |
+//! | `machine` | module `machine`: a real machine of a cluster |
+//! | `cli` | the programs `cluster`, `kubelet` and the others |
 //!
 //! # Rules
 //! - Components are API clients with their stock identities, under the Node authorizer and RBAC.
@@ -44,8 +58,8 @@
 //! - Dropping the last clone of a [`Cluster`] stops it.
 //!
 //! # Limits
-//! - There is no cluster DNS, ingress, network policy enforcement or metrics server unless you run their crates with a client of the cluster.
 //! - Service account tokens need a key ([`kube_api::Config::service_account_key`]), and CSRs a signer ([`Builder::controller_manager`]).
+//! - With a store or control plane changes of your own, workers can join a cluster, but no further control plane nodes.
 
 #[cfg(feature = "cli")]
 pub mod cli;

@@ -51,6 +51,22 @@ impl Record {
         }
     }
 
+    /// The cluster's level; `None` if the store holds no cluster yet.
+    pub fn level(&self) -> Option<Level> {
+        self.level
+    }
+
+    /// Checks a [raise](Self::raise), and writes nothing.
+    ///
+    /// # Errors
+    /// If objects would no longer be served.
+    pub async fn check_raise(&self, store: &dyn Store, level: Level) -> Result<()> {
+        match self.level {
+            Some(before) if before < level => refuse_losses(store, before, level).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Makes `level` that of the cluster.
     ///
     /// # Errors
@@ -60,9 +76,7 @@ impl Record {
         if level <= before {
             return Ok(());
         }
-        if self.level.is_some() {
-            refuse_losses(store, before, level).await?;
-        }
+        self.check_raise(store, level).await?;
         let put = store.put_if(PutRequest::new(KEY, level.to_string()), self.revision).await?;
         if matches!(put, Swap::Done(_)) || Self::read(store).await?.level == Some(level) {
             return Ok(());

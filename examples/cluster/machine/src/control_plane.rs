@@ -13,11 +13,11 @@ use kube_ctrl::ControllerManager;
 use kube_ctrl::cloud::{LocalBalancers, ServiceController};
 use prometheus_client::registry::Registry;
 
-use crate::node::{self, NodeRole};
+use crate::node::NodeRole;
 use crate::readiness::is_ready_in_time;
 use crate::{
-    MachineConfig, Part, api_server_names, encryption, health_endpoint, in_process, join, maintenance, pki,
-    storage, store,
+    MachineConfig, Part, api_server_names, encryption, health_endpoint, in_process, join, maintenance, node,
+    pki, storage, store, version,
 };
 
 /// A machine's API server, wherever it runs, and its CA.
@@ -29,6 +29,7 @@ pub(crate) struct ControlPlane {
 /// What comes before the control plane, in this process or as static pods.
 pub(crate) async fn prepare(machine: &MachineConfig, supervisor: &Supervisor) -> Result<(), Failure> {
     encryption::prepare(machine)?;
+    version::prepare(machine)?;
     if !machine.has_external_store() {
         supervisor.spawn_until_shutdown("store quota", maintenance::quota::run(machine.data_dir.clone()));
     }

@@ -59,6 +59,7 @@ mod static_pods;
 mod storage;
 mod store;
 mod summary;
+mod version;
 mod virtual_ips;
 
 pub use clean::clean;

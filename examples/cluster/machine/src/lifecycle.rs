@@ -10,7 +10,7 @@ use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{binaries, demo, role_logs, roles, systemd};
 use tokio_util::sync::CancellationToken;
 
-use crate::{MachineConfig, cni_plugin, ha, host_setup, maintenance, settings};
+use crate::{MachineConfig, cni_plugin, ha, host_setup, maintenance, settings, version};
 
 /// The `main` of a program that runs a machine: sets up logging and tokio, and calls `run` with a token that SIGINT and SIGTERM cancel.
 ///
@@ -113,10 +113,11 @@ pub(crate) async fn run(
 /// Waits for a failure, or for a reason to [`Restart`].
 async fn watch(Running { machine, assembly, .. }: &Running) -> Failure {
     let reason = tokio::select! {
-        asked = ha::asked(machine) => asked.map(|()| "this machine is now one of several control plane nodes".to_owned()),
-        change = host_setup::moved(machine) => Ok(change),
-        change = maintenance::run(machine) => change,
-        restart = settings::changed(machine, assembly) => Err(restart),
-    };
+            asked = ha::asked(machine) => asked.map(|()| "this machine is now one of several control plane nodes".to_owned()),
+            change = host_setup::moved(machine) => Ok(change),
+            change = maintenance::run(machine) => change,
+            restart = settings::changed(machine, assembly) => Err(restart),
+    restart = version::follow(machine, assembly) => Err(restart),
+        };
     reason.map_or_else(|error| error, Restart::because)
 }

@@ -96,6 +96,13 @@ impl RoleConfig {
         self.emulated_version.as_ref().map(|version| format!("--emulated-version={version}"))
     }
 
+    /// The API server's arguments whose validity depends on the Kubernetes version.
+    pub(crate) fn api_features(&self) -> Vec<String> {
+        let is_feature =
+            |argument: &&String| ["feature-gates", "runtime-config"].contains(&role::name(argument));
+        self.kube_apiserver_arg.iter().filter(is_feature).cloned().collect()
+    }
+
     pub(crate) fn quota_bytes(&self) -> u64 {
         self.store_quota.unwrap_or(quota::DEFAULT_BYTES)
     }

@@ -54,6 +54,7 @@ pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     state.had_external_store = state.has_external_objects();
     (state.program, state.keys, state.is_ready) = (program, keys::digest(dir), false);
     state.server = machine.kubeconfigs_server();
+    state.api_features = machine.roles.api_features();
     state.external_store = machine.has_external_store();
     machine.maintenance.store(dir)?;
     state.write(dir)

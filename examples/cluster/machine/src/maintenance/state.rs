@@ -32,6 +32,9 @@ pub(crate) struct State {
     pub(super) had_external_store: bool,
     /// The digest of the CAs and service account keys that the process started with; none on a worker.
     pub(crate) keys: Option<String>,
+    /// The API server's feature gates and runtime config at that start, as arguments.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) api_features: Vec<String>,
     /// Whether that start is complete.
     pub(crate) is_ready: bool,
 }

@@ -109,7 +109,9 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
     let version = admin.apiserver_version().await?.git_version;
     let has_version =
         cluster.as_ref().is_some_and(|map| map.data["data"][CLUSTER.1].to_string().contains(&version));
-    if stored.as_ref() != Some(&desired) || !has_version {
+    let is_current = stored.as_ref() == Some(&desired);
+    // The endpoint and the paths are those of the last writer. Only one machine keeps its own there, or they would take turns.
+    if !is_current || !has_version || machine.inherited.is_none() {
         let mut further = kubeadm::local_paths(&machine);
         further["kubernetesVersion"] = version.into();
         let [mut cluster_map, kubelet_map] = desired.objects(&machine.server(), &further);
@@ -120,8 +122,8 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
         for map in [kubeadm::proxy(&machine), kubelet_map, cluster_map] {
             objects::apply(&maps, &map).await?;
         }
-        notes.iter().for_each(log);
     }
+    notes.iter().filter(|_| !is_current).for_each(log);
     save(&machine, &desired)
 }
 

@@ -10,14 +10,14 @@ use tokio::time::{sleep, timeout};
 
 use super::manifest_dir::put;
 use super::manifests::{PROGRAM, ROLES, updated};
-use crate::MachineConfig;
 use crate::maintenance::keys::short;
+use crate::{MachineConfig, version};
 
 /// Those files by role, below the data directory.
 const INPUTS: [(&str, &[&str]); 3] = [
-    ("kube-apiserver", &["pki/ca.crt", "pki/sa.key"]),
-    ("kube-controller-manager", &["pki/ca.crt", "controller-manager.kubeconfig"]),
-    ("kube-scheduler", &["scheduler.kubeconfig"]),
+    ("kube-apiserver", &["pki/ca.crt", "pki/sa.key", version::FILE]),
+    ("kube-controller-manager", &["pki/ca.crt", "controller-manager.kubeconfig", version::FILE]),
+    ("kube-scheduler", &["scheduler.kubeconfig", version::FILE]),
 ];
 const TIMEOUT: Duration = Duration::from_secs(90);
 

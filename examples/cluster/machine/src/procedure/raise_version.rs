@@ -1,0 +1,249 @@
+//! Raises the Kubernetes version of a running cluster. Every control plane node follows by itself.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::api::{DynamicObject, ListParams};
+use kube::{Client, ResourceExt};
+use kube_api::{ApiServer, Level};
+use kube_api_storage::level::Record;
+use kube_cluster_backup::Reason;
+use kube_cluster_compose::{Failure, explained, objects};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir;
+use kube_store::MemoryStore;
+
+use super::plan::execute;
+use crate::admin::status::client;
+use crate::ha::{self, Membership, retry};
+use crate::maintenance::backups;
+use crate::maintenance::state::State;
+use crate::static_pods::PROGRAM;
+use crate::version::{LocalStore, served};
+use crate::{MachineConfig, MaintenanceConfig, pki};
+
+/// Raises the Kubernetes version that the cluster serves. A version is never lowered.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RaiseVersion {
+    /// The data directory of a running control plane node.
+    pub data_dir: PathBuf,
+    /// The new version.
+    pub version: Level,
+    /// Go on although a control plane node is down, or runs another build, which may not know the version.
+    pub force: bool,
+    /// Only print the steps.
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Facts {
+    Worker,
+    Stopped,
+    /// In memory, in an external etcd, or the program's own.
+    OtherStore,
+    Running {
+        stored: Level,
+        /// Why the cluster would not work at the new version.
+        obstacle: Option<String>,
+        /// This machine's first.
+        servers: Vec<Server>,
+    },
+}
+
+#[derive(Clone, Debug)]
+struct Server {
+    node: String,
+    url: String,
+    /// `None` if it does not answer.
+    serves: Option<Level>,
+    build: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Step {
+    Backup,
+    Store(Level),
+    Await { node: String, url: String, version: Level },
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Backup => f.write_str("take a backup"),
+            Self::Store(version) => write!(f, "store the version {version}"),
+            Self::Await { node, version, .. } => write!(f, "wait until {node} serves {version}"),
+        }
+    }
+}
+
+fn plan(facts: &Facts, version: Level, force: bool) -> Result<Vec<Step>, String> {
+    let (stored, obstacle, servers) = match facts {
+        Facts::Worker => {
+            return Err("this machine has no control plane: run this on a control plane node".into());
+        }
+        Facts::Stopped => {
+            return Err(
+                "the cluster is not running here: start it, or start it with --emulated-version".into()
+            );
+        }
+        Facts::OtherStore => {
+            return Err(
+                "the store is not in this data directory: start every API server with --emulated-version"
+                    .into(),
+            );
+        }
+        Facts::Running { stored, obstacle, servers } => (*stored, obstacle, servers),
+    };
+    if version < stored {
+        return Err(format!(
+            "the cluster is at {stored}, and a version is never lowered: restore a backup from before"
+        ));
+    }
+    let mut steps = Vec::new();
+    if version > stored {
+        obstacle
+            .clone()
+            .map_or(Ok(()), Err)
+            .and_then(|()| if force { Ok(()) } else { check_servers(servers) })?;
+        steps = vec![Step::Backup, Step::Store(version)];
+    }
+    let behind = servers.iter().filter(|server| server.serves.is_some_and(|serves| serves < version));
+    steps.extend(behind.map(|Server { node, url, .. }| Step::Await {
+        node: node.clone(),
+        url: url.clone(),
+        version,
+    }));
+    Ok(steps)
+}
+
+/// An API server that does not know the stored version refuses to start.
+fn check_servers(servers: &[Server]) -> Result<(), String> {
+    if let Some(down) = servers.iter().find(|server| server.serves.is_none()) {
+        return Err(format!(
+            "cannot tell whether {} knows that version, since it does not answer: start it, or use --force",
+            down.node
+        ));
+    }
+    let other = servers.iter().find(|server| servers.first().is_some_and(|own| own.build != server.build));
+    other.map_or(Ok(()), |other| {
+        Err(format!(
+            "{} runs another build than this machine: upgrade every machine first, or use --force",
+            other.node
+        ))
+    })
+}
+
+impl RaiseVersion {
+    /// The procedure without `force` or `dry_run`.
+    pub fn new(data_dir: PathBuf, version: Level) -> Self {
+        Self { data_dir, version, force: false, dry_run: false }
+    }
+
+    /// Returns when every control plane node that answers serves the version.
+    ///
+    /// # Errors
+    /// If the plan is refused, with nothing changed; or if a machine does not follow within three minutes.
+    pub async fn run(self) -> Result<(), Failure> {
+        let steps = plan(&self.observe().await?, self.version, self.force)
+            .map_err(|refusal| format!("{refusal}; nothing was changed"))?;
+        execute(steps, self.dry_run, async |step| apply(&self.data_dir, step).await).await?;
+        if !self.dry_run {
+            Progress::new().say(&format!("the cluster is at {}", self.version));
+        }
+        Ok(())
+    }
+
+    async fn observe(&self) -> Result<Facts, Failure> {
+        let (dir, state) = (&self.data_dir, State::read(&self.data_dir)?);
+        if !dir.join("pki/ca.crt").exists() {
+            return Ok(Facts::Worker);
+        } else if state_dir::holder(dir).is_none() {
+            return Ok(Facts::Stopped);
+        } else if state.external_store || !state.has_store {
+            return Ok(Facts::OtherStore);
+        }
+        let LocalStore { store, .. } = &LocalStore::open(dir).await?;
+        let record = Record::read(store).await?;
+        let checked = match record.check_raise(store, self.version).await {
+            Ok(()) => check_features(state.api_features, self.version).await,
+            Err(error) => Err(error.into()),
+        };
+        let (obstacle, servers) =
+            (checked.err().map(|error| explained(&*error)), servers(dir, state.server).await?);
+        Ok(Facts::Running { stored: record.level().unwrap_or_default(), obstacle, servers })
+    }
+}
+
+/// Starts an API server in memory with this machine's feature gates, which the new version may have locked.
+async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Failure> {
+    let mut machine = MachineConfig::new("/nonexistent");
+    (machine.control_plane.store, machine.roles.kube_apiserver_arg) = (crate::Store::Memory, arguments);
+    let options = machine.api_server_options()?;
+    let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(options.config()?);
+    Ok(options.apply(builder).await?.0.level(version).build().await.map(drop)?)
+}
+
+async fn servers(dir: &Path, own_url: String) -> Result<Vec<Server>, Failure> {
+    let (admin, machine) = (client(dir).await?, MachineConfig::stored(dir)?);
+    let mut urls = vec![(machine.node_name(), own_url)];
+    if let Some(membership) = Membership::read(dir)? {
+        let nodes = objects::all::<Node>(&admin).list(&ListParams::default().labels(ha::LABEL)).await?;
+        let others = nodes.iter().filter(|node| node.name_any() != membership.node);
+        urls.extend(others.filter_map(|node| Some((node.name_any(), membership.server(internal_ip(node)?)))));
+    }
+    let describe = async |(node, url): (String, String)| {
+        let (serves, build) = (serves(&machine, &url).await.ok(), build(&admin, &node).await);
+        Server { node, url, serves, build }
+    };
+    Ok(futures::future::join_all(urls.into_iter().map(describe)).await)
+}
+
+fn internal_ip(node: &DynamicObject) -> Option<std::net::IpAddr> {
+    let mut addresses = node.data["status"]["addresses"].as_array()?.iter();
+    addresses.find(|address| address["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
+}
+
+async fn serves(machine: &MachineConfig, url: &str) -> Result<Level, Failure> {
+    let asked = async { served(&pki::admin_of(machine, url).await?).await };
+    tokio::time::timeout(std::time::Duration::from_secs(5), asked).await?
+}
+
+async fn build(admin: &Client, node: &str) -> Option<String> {
+    let pod =
+        objects::namespaced::<Pod>(admin, "kube-system").get(&format!("kube-apiserver-{node}")).await.ok()?;
+    pod.annotations().get(PROGRAM)?.split('.').next().map(str::to_owned)
+}
+
+async fn apply(dir: &Path, step: Step) -> Result<(), Failure> {
+    match step {
+        Step::Backup => {
+            let (_, file) =
+                backups::take(dir, &MaintenanceConfig::stored(dir)?, Reason::Manual, None).await?;
+            Progress::new().say(&format!("{} is written and verified", file.display()));
+        }
+        Step::Store(version) => {
+            let LocalStore { store, .. } = &LocalStore::open(dir).await?;
+            Record::read(store).await?.raise(store, version).await?;
+        }
+        Step::Await { node, url, version } => {
+            let machine = MachineConfig::stored(dir)?;
+            let behind = |serves| {
+                format!("{node} still serves {serves}: restart its `cluster`, and run this again").into()
+            };
+            retry(|| async {
+                serves(&machine, &url)
+                    .await
+                    .and_then(|serves| if serves < version { Err(behind(serves)) } else { Ok(()) })
+            })
+            .await?;
+            Progress::new().say(&format!("{node} serves {version}"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;
