@@ -1,6 +1,7 @@
 //! Whole clusters in one thread.
 #![expect(clippy::unwrap_used, reason = "tests report by panicking")]
 
+mod addons;
 mod backends;
 mod faults;
 mod history;

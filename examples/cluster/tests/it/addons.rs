@@ -1,0 +1,111 @@
+//! DNS, the ingress, network policies and the metrics API of a cluster builder.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use kube_cluster::kube_netproxy::policy::PolicyRules;
+use kube_cluster::kube_netproxy::{self, Applied, Dataplane, Ruleset};
+use kube_cluster::{Dns, Node, Result, TestCluster};
+use tokio::net::UdpSocket;
+use tokio::time::timeout;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[tokio::test]
+async fn dns_resolves_a_service() -> Result<()> {
+    let dns = Dns::bind(([127, 0, 0, 1], 0).into(), Default::default()).await?;
+    let (server, socket) = (dns.local_addr(), UdpSocket::bind("127.0.0.1:0").await.unwrap());
+    let _cluster = TestCluster::builder().timeout(TIMEOUT).with(|cluster| cluster.dns(dns)).start().await?;
+    let query =
+        b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x0akubernetes\x07default\x03svc\x07cluster\x05local\0\0\x01\0\x01";
+    socket.send_to(query, server).await.unwrap();
+    let mut answer = [0; 512];
+    let length = timeout(TIMEOUT, socket.recv(&mut answer)).await.unwrap().unwrap();
+    assert!(answer[..length].ends_with(&[10, 96, 0, 1]), "{:?}", &answer[..length]);
+    Ok(())
+}
+
+#[cfg(feature = "ingress")]
+#[tokio::test]
+async fn ingress_routes_a_host_of_the_default_class() -> Result<()> {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, ingress) =
+        (listener.local_addr().unwrap(), kube_cluster::Ingress::new(Some(listener), None));
+    let cluster =
+        TestCluster::builder().timeout(TIMEOUT).with(|cluster| cluster.ingress(ingress)).start().await?;
+    let status = async || {
+        let (mut stream, mut line) = (tokio::net::TcpStream::connect(address).await.unwrap(), [0; 12]);
+        stream.write_all(b"GET / HTTP/1.1\r\nHost: web.test\r\n\r\n").await.unwrap();
+        stream.read_exact(&mut line).await.unwrap();
+        line
+    };
+    assert_eq!(&timeout(TIMEOUT, status()).await.unwrap(), b"HTTP/1.1 404");
+    cluster.apply("{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: {rules: [{host: web.test,
+        http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}}").await?;
+    // The route is known, and its Service has no endpoint.
+    let routed = async {
+        while &status().await != b"HTTP/1.1 503" {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(TIMEOUT, routed).await.unwrap();
+    Ok(())
+}
+
+#[derive(Debug, Default)]
+struct PolicyDataplane {
+    has_rules: AtomicBool,
+}
+
+#[async_trait::async_trait]
+impl Dataplane for PolicyDataplane {
+    async fn apply(&self, _: &Ruleset) -> kube_netproxy::Result<Applied> {
+        Ok(Applied::default())
+    }
+
+    fn honours_egress_to_node(&self) -> bool {
+        true
+    }
+
+    async fn apply_policies(&self, rules: &PolicyRules) -> kube_netproxy::Result<Applied> {
+        self.has_rules.store(!rules.is_empty(), Ordering::Relaxed);
+        Ok(Applied::default())
+    }
+
+    async fn cleanup(&self) -> kube_netproxy::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn network_policies_reach_the_dataplane_of_a_node() -> Result<()> {
+    let cluster = TestCluster::builder().with(kube_cluster::Builder::network_policies).start().await?;
+    let dataplane = Arc::new(PolicyDataplane::default());
+    let runtime = kube_cluster::kube_node::runtime::fake::FakeRuntime::new(cluster.clock(), Vec::new());
+    cluster
+        .add_node(
+            Node::simulated("enforcing", Arc::new(runtime)).dataplane(dataplane.clone(), Default::default()),
+        )
+        .await?;
+    cluster.apply(&crate::pod("", "nodeName: enforcing")).await?;
+    cluster.wait_ready::<kube_cluster::k8s_openapi::api::core::v1::Pod>("p").await?;
+    tokio::time::sleep(TIMEOUT).await;
+    assert!(!dataplane.has_rules.load(Ordering::Relaxed));
+    cluster.apply("{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {}}}").await?;
+    tokio::time::sleep(TIMEOUT).await;
+    assert!(dataplane.has_rules.load(Ordering::Relaxed));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn metrics_api_reports_every_node() -> Result<()> {
+    let cluster = TestCluster::builder().with(kube_cluster::Builder::metrics_api).start().await?;
+    tokio::time::sleep(TIMEOUT).await;
+    let request = http::Request::get("/apis/metrics.k8s.io/v1beta1/nodes").body(Vec::new()).unwrap();
+    let list: serde_json::Value = cluster.admin().request(request).await?;
+    assert_eq!(list["items"][0]["metadata"]["name"], "node-1", "{list}");
+    Ok(())
+}
