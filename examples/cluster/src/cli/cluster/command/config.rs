@@ -8,15 +8,15 @@ use std::path::Path;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::{self, Origin, Setting};
-use kube_cluster_machine::{Backends, JoinRequest, MachineConfig, has_joined};
+use kube_cluster_machine::admin::{Origin, Setting};
+use kube_cluster_machine::{Backends, JoinRequest, MachineConfig, admin, has_joined};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
 use kube_cluster_programs::stock_flags::cause;
 
 use super::join::JoinFlags;
-use crate::cli::cluster::Flags;
-use crate::cli::cluster::config_file::{self, ConfigFile, ONE_TIME, REDACTED, Resolved, SECRETS};
+use crate::cli::cluster::config_file::{ConfigFile, ONE_TIME, REDACTED, Resolved, SECRETS};
+use crate::cli::cluster::{Flags, config_file, service};
 
 const JOIN: &str = "join";
 /// Longer values do not widen their column.
@@ -32,7 +32,7 @@ pub(super) enum ConfigCommand {
 
 #[derive(Args, Debug)]
 pub(super) struct StartArguments {
-    /// The flags of `cluster`, or `join` and its flags. With none but --data-dir, a machine that runs is taken with the flags of its process.
+    /// The flags of `cluster`, or `join` and its flags. With none but --data-dir, those of the machine's process or of its systemd unit are taken.
     #[arg(allow_hyphen_values = true, trailing_var_arg = true, value_name = "FLAGS")]
     flags: Vec<OsString>,
 }
@@ -74,7 +74,9 @@ impl StartArguments {
             [flag, _] => flag == "--data-dir",
             flags => flags.is_empty(),
         };
-        if names_only_the_directory && let Some(words) = running_command_line(root, dir) {
+        if names_only_the_directory
+            && let Some(words) = running_command_line(root, dir).or_else(|| service::command_line(dir))
+        {
             return Ok(words);
         }
         let joins = has_joined(dir) || (file.text("address").is_some() && !dir.join("pki/ca.key").exists());

@@ -3,6 +3,7 @@
 pub(super) mod merge;
 mod unit;
 
+use std::ffi::OsString;
 use std::fs;
 use std::fs::Permissions;
 use std::io::ErrorKind;
@@ -13,7 +14,7 @@ use clap::Subcommand;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{MachineConfig, has_joined};
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::{host, json_file, kubeconfig, state_dir, systemd};
+use kube_cluster_programs::{home, host, json_file, kubeconfig, state_dir, systemd};
 use tokio::process::Command;
 
 use super::config_file;
@@ -93,7 +94,8 @@ fn with_earlier(mut typed: Vec<String>, unit: &str) -> Result<Vec<String>, Failu
     Ok([kept, typed].concat())
 }
 
-async fn install(mut typed: Vec<String>, installed: Option<String>) -> Result<(), Failure> {
+async fn install(typed: Vec<String>, installed: Option<String>) -> Result<(), Failure> {
+    let mut typed = typed.into_iter().map(expand_home).collect::<Result<Vec<_>, _>>()?;
     let mut earlier_environment = String::new();
     if let Some(unit) = &installed {
         typed = with_earlier(typed, unit)?;
@@ -120,6 +122,23 @@ async fn install(mut typed: Vec<String>, installed: Option<String>) -> Result<()
     Ok(())
 }
 
+/// Expands `--flag=~/PATH`, which a shell does not, and a service cannot.
+fn expand_home(word: String) -> Result<String, Failure> {
+    let Some(at) = word.find("=~/") else { return Ok(word) };
+    let (flag, path) = word.split_at(at + 1);
+    Ok(format!("{flag}{}", home::expand(Path::new(path))?.display()))
+}
+
+/// The command line of the installed unit, if that runs this data directory. Changes to its working directory.
+pub(super) fn command_line(data_dir: &Path) -> Option<Vec<OsString>> {
+    let unit = installed().ok().flatten().filter(|unit| unit::is_for(unit, data_dir))?;
+    // As in the unit, a directory that is gone means the root.
+    std::env::set_current_dir(unit::working_directory(&unit))
+        .or_else(|_| std::env::set_current_dir("/"))
+        .ok()?;
+    Some(["cluster".to_owned()].into_iter().chain(unit::arguments(&unit)).map(OsString::from).collect())
+}
+
 /// What the unit's program has ended with.
 async fn last_error() -> Option<String> {
     let log =
@@ -140,11 +159,7 @@ fn unit_arguments(typed: Vec<String>) -> Result<(Vec<String>, MachineConfig), Fa
         arguments =
             [&["join".to_owned()], &data_dir[..], &merge::merge(&command, &typed, &data_dir).kept].concat();
     }
-    if !merge::select(&command, &typed, |name| {
-        name.starts_with("--token") || name.starts_with("--certificate-key")
-    })
-    .is_empty()
-    {
+    if typed.iter().any(|word| word.starts_with("--token") || word.starts_with("--certificate-key")) {
         return Err(
             "a unit is readable by every user: join first, and then install it without the token".into()
         );
