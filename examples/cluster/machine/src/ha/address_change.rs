@@ -75,7 +75,7 @@ async fn follow(dir: &Path, mut membership: Membership, new: IpAddr) -> Failure 
     }
 }
 
-/// A sole voter has nobody to tell: [`publish_peer_url`] updates it once it runs.
+/// A sole voter has no peers: [`publish_peer_url`] updates it once it runs.
 async fn tell_peers(dir: &Path, moved: &Membership) -> Result<(), Failure> {
     let Some(view) = LocalView::read(dir).await? else {
         let unfinished = "it has not finished joining; run `cluster leave`, then join again";

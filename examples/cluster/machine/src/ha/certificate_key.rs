@@ -1,4 +1,4 @@
-//! The key that keeps a cluster's keys from whoever has only a token.
+//! The key that encrypts the cluster's keys, so that a token alone does not give them away.
 
 use std::fmt;
 use std::str::FromStr;

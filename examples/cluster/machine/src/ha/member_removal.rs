@@ -1,7 +1,7 @@
 //! Removes the etcd member of a control plane node whose Node was deleted.
 //!
 //! A missing Node is no evidence by itself: a joining member has none yet. So a ConfigMap records which Node each member has had. A
-//! finalizer on the Node would do that too, but would block `kubectl delete node` after a restore, where nobody removes it.
+//! finalizer on the Node would do that too, but would block `kubectl delete node` after a restore, when this controller does not run.
 
 mod plan;
 

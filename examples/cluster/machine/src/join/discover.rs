@@ -162,7 +162,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Failure> {
         .into())
 }
 
-/// Reads what the server publishes for everybody.
+/// Reads the cluster-info ConfigMap, which needs no credentials.
 async fn ask(server: &str, config: Config) -> Result<BTreeMap<String, String>, Failure> {
     let answer = tokio::time::timeout(TIMEOUT, published(server, config)).await;
     answer.map_err(|_| format!("no answer from {server} within {} s. {FIREWALL}", TIMEOUT.as_secs()))?

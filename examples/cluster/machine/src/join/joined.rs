@@ -71,7 +71,7 @@ impl Joined {
         }
     }
 
-    /// The same node again, unless `machine` names another one.
+    /// Takes the settings of a later start, unless it names another node.
     pub(crate) fn again(self, machine: &MachineConfig) -> Result<Self, Failure> {
         if machine.node.name.as_ref().is_some_and(|other| *other != self.node_name) {
             let (dir, name, server) = (machine.data_dir.display(), &self.node_name, &self.server);
@@ -132,7 +132,7 @@ impl Joined {
         }
     }
 
-    /// A kubeconfig of the cluster for somebody with these credentials.
+    /// A kubeconfig of the cluster with these credentials.
     pub(crate) fn kubeconfig(info: (&str, &str), user: &Value) -> Result<Kubeconfig, Failure> {
         let (server, ca) = info;
         let ca = STANDARD.encode(ca);

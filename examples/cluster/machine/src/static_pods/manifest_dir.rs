@@ -1,4 +1,4 @@
-//! The folder of manifests: which are there, and what happens to them when a cluster changes its way.
+//! The directory of manifests: which are there, and what happens to them when a cluster changes its way.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -19,12 +19,12 @@ use crate::MachineConfig;
 /// How long a role may take to end.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Puts a manifest of these roles into the folder. One that was there, or was put aside, stays as somebody has edited it.
-pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<(), Failure> {
-    fs::create_dir_all(folder)?;
-    readdress(folder, plan.advertise_address)?;
+/// Puts a manifest of these roles into the directory. One that was there, or was put aside, stays as somebody has edited it.
+pub(super) fn write(dir: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<(), Failure> {
+    fs::create_dir_all(dir)?;
+    readdress(dir, plan.advertise_address)?;
     for &role in roles {
-        let (path, aside) = (folder.join(format!("{role}.yaml")), folder.join(format!("{role}.yaml.old")));
+        let (path, aside) = (dir.join(format!("{role}.yaml")), dir.join(format!("{role}.yaml.old")));
         if !path.exists() && aside.exists() {
             fs::rename(&aside, &path)?;
         }
@@ -37,7 +37,7 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<()
             Some(text)
                 if role == "etcd" && plan.membership.is_some() && !text.contains("--listen-peer-urls") =>
             {
-                fs::write(folder.join("etcd-alone.yaml.old"), text)?;
+                fs::write(dir.join("etcd-alone.yaml.old"), text)?;
                 plan.manifest(role)?
             }
             Some(text) => text.clone(),
@@ -50,7 +50,7 @@ pub(super) fn write(folder: &Path, plan: &Plan<'_>, roles: &[&str]) -> Result<()
         }
         let text = super::manifest_patch::patch_manifest(text, role, &plan.options)?;
         if known.as_ref() != Some(&text) {
-            put(folder, role, &text)?;
+            put(dir, role, &text)?;
         }
     }
     Ok(())
@@ -84,26 +84,26 @@ fn advertised(etcd_manifest: &str) -> Option<IpAddr> {
     Some(value.lines().next()?.trim_end_matches(['"', '\'']).parse::<SocketAddr>().ok()?.ip())
 }
 
-pub(super) fn put(folder: &Path, role: &str, text: &str) -> Result<(), Failure> {
-    replace(folder, &format!("{role}.yaml"), text)
+pub(super) fn put(dir: &Path, role: &str, text: &str) -> Result<(), Failure> {
+    replace(dir, &format!("{role}.yaml"), text)
 }
 
 /// The kubelet never sees half of a manifest.
-fn replace(folder: &Path, name: &str, text: &str) -> Result<(), Failure> {
-    let fresh = folder.join(format!(".{name}"));
+fn replace(dir: &Path, name: &str, text: &str) -> Result<(), Failure> {
+    let fresh = dir.join(format!(".{name}"));
     fs::write(&fresh, text)?;
     fs::File::open(&fresh)?.sync_all()?;
-    Ok(fs::rename(&fresh, folder.join(name))?)
+    Ok(fs::rename(&fresh, dir.join(name))?)
 }
 
 /// Ends those of these roles that still run as static pods of an earlier start, and puts their manifests aside. Whether there were any.
 pub(crate) async fn stop(machine: &MachineConfig, which: &[&str]) -> Result<bool, Failure> {
-    let folder = machine.manifests();
+    let dir = machine.manifests();
     let mut roles = Vec::new();
     for role in which.iter().rev() {
-        let path = folder.join(format!("{role}.yaml"));
+        let path = dir.join(format!("{role}.yaml"));
         if path.exists() {
-            fs::rename(&path, folder.join(format!("{role}.yaml.old")))?;
+            fs::rename(&path, dir.join(format!("{role}.yaml.old")))?;
             roles.push(role);
         }
     }
@@ -144,20 +144,19 @@ mod tests {
 
     #[test]
     fn a_store_that_was_alone_gets_the_manifest_of_a_member() {
-        let (folder, membership) = (tempfile::tempdir().expect("a folder"), Membership::example());
-        let text = |name: &str| fs::read_to_string(folder.path().join(name)).expect(name);
-        write(folder.path(), &plan("a"), &ROLES).expect("written");
+        let (dir, membership) = (tempfile::tempdir().expect("a directory"), Membership::example());
+        let text = |name: &str| fs::read_to_string(dir.path().join(name)).expect(name);
+        write(dir.path(), &plan("a"), &ROLES).expect("written");
         let alone = text("etcd.yaml");
         for _ in 0..2 {
-            write(folder.path(), &Plan { membership: Some(&membership), ..plan("a") }, &ROLES)
-                .expect("written");
+            write(dir.path(), &Plan { membership: Some(&membership), ..plan("a") }, &ROLES).expect("written");
         }
         assert!(text("etcd.yaml").contains("--initial-cluster=one=https://192.0.2.1:2380"));
         assert_eq!(text("etcd-alone.yaml.old"), alone);
         assert!(text("etcd.yaml").contains("--initial-cluster-state=new"));
         let mut membership = membership;
         membership.votes = true;
-        write(folder.path(), &Plan { membership: Some(&membership), ..plan("a") }, &ROLES).expect("written");
+        write(dir.path(), &Plan { membership: Some(&membership), ..plan("a") }, &ROLES).expect("written");
         assert!(text("etcd.yaml").contains("--initial-cluster-state=existing"));
     }
 
@@ -188,16 +187,16 @@ mod tests {
 
     #[test]
     fn edited_manifests_stay_and_come_back() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let at = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().expect("a directory");
+        let at = |name: &str| dir.path().join(name);
         let text = |name: &str| fs::read_to_string(at(name)).expect(name);
-        write(folder.path(), &plan("a"), &ROLES).expect("written");
+        write(dir.path(), &plan("a"), &ROLES).expect("written");
         let (scheduler, edited) = (text("kube-scheduler.yaml"), text("etcd.yaml") + "# mine\n");
         fs::write(at("etcd.yaml.old"), &edited).expect("put aside");
         fs::remove_file(at("etcd.yaml")).expect("gone");
-        write(folder.path(), &plan("b"), &ROLES).expect("written");
+        write(dir.path(), &plan("b"), &ROLES).expect("written");
         assert_eq!(text("etcd.yaml"), edited.replace("program: a", "program: b"));
         assert_eq!(text("kube-scheduler.yaml"), scheduler.replace("program: a", "program: b"));
-        assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), ROLES.len());
+        assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), ROLES.len());
     }
 }

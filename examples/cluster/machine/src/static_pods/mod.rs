@@ -1,6 +1,6 @@
 //! The control plane as static pods of this machine's node, each role a container that `kubectl` shows.
 //!
-//! This process is the node: its kubelet, proxy, policies, DNS and whatever else a machine has. The store below the data folder is the same
+//! This process is the node: its kubelet, proxy, policies, DNS and whatever else a machine has. The store below the data directory is the same
 //! as that of a cluster in one process, so one becomes the other at its next start.
 
 mod admin;
@@ -69,8 +69,8 @@ async fn start_at_address(
     pki::write_all(machine)?;
     etcd_member::identity(&machine.data_dir.join("pki"), &host, machine.advertise_address())?;
     // The store, and the socket by which the API server reaches it.
-    for folder in ["store", "etcd"] {
-        make_private(&machine.data_dir.join(folder))?;
+    for dir in ["store", "etcd"] {
+        make_private(&machine.data_dir.join(dir))?;
     }
     let assembly = Assembly::impersonating(admin::client(machine), supervisor.clone());
     let control_plane = ControlPlane { assembly, pki: pki::open(machine)? };
@@ -153,16 +153,16 @@ async fn bring_up(
 
 /// Makes this machine's store a member with a vote. The other roles come after that, for a learner does not serve them.
 async fn enter(machine: &MachineConfig, plan: &Plan<'_>, membership: &Membership) -> Result<(), Failure> {
-    let (members, folder) = (EtcdMembers::new(&machine.data_dir, membership)?, machine.manifests());
-    if !folder.join("etcd.yaml").exists() && !maintenance::store::exists(&machine.data_dir) {
+    let (members, dir) = (EtcdMembers::new(&machine.data_dir, membership)?, machine.manifests());
+    if !dir.join("etcd.yaml").exists() && !maintenance::store::exists(&machine.data_dir) {
         members.add().await?;
     }
-    manifest_dir::write(&folder, plan, &["etcd"])?;
+    manifest_dir::write(&dir, plan, &["etcd"])?;
     members.promote().await?;
     let mut membership = membership.clone();
     membership.votes = true;
     membership.write(&machine.data_dir)?;
-    manifest_dir::write(&folder, &Plan { membership: Some(&membership), ..plan.clone() }, &ROLES)
+    manifest_dir::write(&dir, &Plan { membership: Some(&membership), ..plan.clone() }, &ROLES)
 }
 
 /// What tells this program from another one.

@@ -18,7 +18,7 @@ const CREDENTIALS: [&str; 2] = ["kubelet/pki", "kubelet.kubeconfig"];
 /// These describe a cluster of the machine's own. Beside its store they stay.
 const OWN_CLUSTER: [&str; 4] = [state::FILE, settings::CACHE_FILE, FORMER_JOIN_FILE, "ranges.json"];
 
-/// What the cluster has told the machine, before any of it is saved.
+/// The results of discovery, before any of them is saved.
 pub(super) struct Enrollment {
     pub(super) joined: Joined,
     pub(super) control_plane: Option<ControlPlaneEnrollment>,

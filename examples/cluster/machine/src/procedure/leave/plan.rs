@@ -16,7 +16,7 @@ pub(super) struct Facts {
     pub(super) force: bool,
 }
 
-/// What the machine is to a cluster.
+/// The machine's relation to a cluster.
 pub(super) enum Standing {
     /// It belongs to none, or is the only control plane node of its own.
     NotJoined,
