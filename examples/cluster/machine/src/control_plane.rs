@@ -51,12 +51,17 @@ pub(crate) async fn start(
     }
     let (pki, mut scheduler_metrics) = (pki::open(machine)?, Registry::default());
     let (proxies, builder) =
-        with_api_server(Cluster::builder().store(store.wrapped), machine, &pki, supervisor)?;
+        with_api_server(Cluster::builder().store(store.wrapped.clone()), machine, &pki, supervisor)?;
     let builder =
         with_scheduler(with_controllers(builder, machine, &pki)?, machine, &mut scheduler_metrics).await?;
     let builder = if machine.cluster.has(Part::MetricsServer) { builder.metrics_api() } else { builder };
     let mut startup =
         machine.backends.cluster.apply(builder).supervisor(supervisor.clone()).start_api_server().await?;
+    if !Arc::ptr_eq(startup.cluster().store(), &store.wrapped) {
+        return Err(
+            "Backends::cluster has replaced the store, which backups would miss: use Backends::store".into(),
+        );
+    }
     let control_plane = ControlPlane { assembly: startup.cluster().assembly().clone(), pki };
     listen(machine, &control_plane, proxies, startup.cluster().api()).await?;
     progress.ready("kube-apiserver", &machine.server());

@@ -112,12 +112,13 @@ pub(crate) async fn run(
 
 /// Waits for a failure, or for a reason to [`Restart`].
 async fn watch(Running { machine, assembly, .. }: &Running) -> Failure {
+    let promoted = |()| "this machine is now one of several control plane nodes".to_owned();
     let reason = tokio::select! {
-            asked = ha::asked(machine) => asked.map(|()| "this machine is now one of several control plane nodes".to_owned()),
-            change = host_setup::moved(machine) => Ok(change),
-            change = maintenance::run(machine) => change,
-            restart = settings::changed(machine, assembly) => Err(restart),
-    restart = version::follow(machine, assembly) => Err(restart),
-        };
+        result = ha::await_promotion(machine) => result.map(promoted),
+        change = host_setup::moved(machine) => Ok(change),
+        change = maintenance::run(machine) => change,
+        restart = settings::changed(machine, assembly) => Err(restart),
+        restart = version::follow(machine, assembly) => Err(restart),
+    };
     reason.map_or_else(|error| error, Restart::because)
 }

@@ -15,7 +15,7 @@ use crate::{MachineConfig, fence};
 use kube_cluster_compose::nth_address;
 
 /// The parts that reach the API server with a kubeconfig, by file name and user.
-const CLIENTS: [(&str, &str); 3] = [
+const CLIENT_PORT: [(&str, &str); 3] = [
     ("controller-manager", "system:kube-controller-manager"),
     ("scheduler", "system:kube-scheduler"),
     ("kube-proxy", "system:kube-proxy"),
@@ -153,7 +153,7 @@ pub(super) fn write_all(machine: &MachineConfig) -> Result<(), Failure> {
     front_proxy(&pki)?;
     kubelet_serving(&pki, &node, &machine.node_ips())?;
     write_admin(machine, &pki)?;
-    for (file, user) in CLIENTS {
+    for (file, user) in CLIENT_PORT {
         write(
             machine,
             &pki,
@@ -169,7 +169,7 @@ pub(super) fn write_all(machine: &MachineConfig) -> Result<(), Failure> {
 /// Puts renewed certificates into the kubeconfigs that exist.
 pub(super) fn renew_kubeconfigs(machine: &MachineConfig) -> Result<(), Failure> {
     let (pki, beside) = (open(machine)?, |name: &str| machine.data_dir.join(format!("{name}.kubeconfig")));
-    let own = CLIENTS.map(|(name, _)| (name, beside(name)));
+    let own = CLIENT_PORT.map(|(name, _)| (name, beside(name)));
     for (name, path) in
         own.into_iter().chain([("kubelet-client", beside("kubelet")), ("admin", machine.kubeconfig())])
     {

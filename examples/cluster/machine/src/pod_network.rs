@@ -37,7 +37,15 @@ pub(super) async fn settle(machine: &MachineConfig, progress: &Progress) -> Resu
         }
         Runtime::Cri(socket) => cni_plugin::settle(machine, &socket, progress).await,
         Runtime::Embedded | Runtime::Fake => Ok(()),
+    }?;
+    let is_wrappable = matches!(machine.runtime(), Runtime::Embedded) || machine.has_built_in_network();
+    if !is_wrappable && !machine.backends.network.is_empty() {
+        return Err(
+            "this program wraps the pod network, which needs the embedded runtime or the built-in network"
+                .into(),
+        );
     }
+    Ok(())
 }
 
 fn built_in(machine: &MachineConfig) -> Result<RoutedNetwork, Failure> {

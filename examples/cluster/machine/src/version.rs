@@ -15,10 +15,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::lifecycle::Restart;
 use crate::maintenance::store::Socket;
-use crate::{MachineConfig, static_pods};
+use crate::{MachineConfig, settings, static_pods};
 
 /// The version to which this machine's static pods were last told to move. A change replaces them.
 pub(crate) const FILE: &str = "version";
+const STORED: &str = "stored ";
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -54,13 +55,20 @@ pub(crate) async fn follow(machine: &MachineConfig, assembly: &Assembly) -> Fail
         if stored <= served {
             continue;
         }
+        sleep(settings::stagger(machine)).await;
         if !machine.control_plane.static_pods {
             return Restart::because(format!("the cluster's version is now {stored}"));
         }
-        if let Err(error) = set_target(machine, stored).and_then(|()| static_pods::refresh(machine)) {
+        if let Err(error) = replace_static_pods(machine, stored) {
             tracing::warn!(%error, "failed to move the control plane to {stored}, retrying");
         }
     }
+}
+
+/// The file may already name the version, from a flag that the API server refused. So this writes what [`prepare`] never does.
+fn replace_static_pods(machine: &MachineConfig, stored: Level) -> Result<(), Failure> {
+    kubeconfig::replace(&machine.data_dir.join(FILE), &format!("{STORED}{stored}"))?;
+    static_pods::refresh(machine)
 }
 
 /// The served version, and the stored one.
@@ -70,7 +78,7 @@ async fn compare(machine: &MachineConfig, assembly: &Assembly) -> Result<(Level,
 }
 
 fn target(machine: &MachineConfig) -> Option<Level> {
-    std::fs::read_to_string(machine.data_dir.join(FILE)).ok()?.parse().ok()
+    std::fs::read_to_string(machine.data_dir.join(FILE)).ok()?.trim_start_matches(STORED).parse().ok()
 }
 
 /// Before the manifests are written: `--emulated-version` replaces the controller manager and the scheduler too.

@@ -13,6 +13,7 @@ use kube::Client;
 use kube_netproxy::dns::{Config, Dns as Server};
 use serde_json::json;
 use tokio::net::{TcpListener, UdpSocket};
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::builder::Change;
@@ -42,7 +43,8 @@ pub struct Dns {
     address: SocketAddr,
     config: Config,
     pub(crate) service_ip: Option<IpAddr>,
-    changes: Vec<Change<Server>>,
+    /// The lock only keeps [`Node`](crate::Node) `Sync`.
+    changes: Mutex<Vec<Change<Server>>>,
 }
 
 impl Dns {
@@ -57,7 +59,7 @@ impl Dns {
         let tcp = TcpListener::bind(address).await.map_err(failed)?;
         let address = tcp.local_addr().map_err(failed)?;
         let udp = UdpSocket::bind(address).await.map_err(failed)?;
-        Ok(Self { udp, tcp, address, config, service_ip: None, changes: Vec::new() })
+        Ok(Self { udp, tcp, address, config, service_ip: None, changes: Mutex::default() })
     }
 
     /// Where it listens.
@@ -72,7 +74,7 @@ impl Dns {
 
     /// Changes whatever else the server has: upstreams and clients that change while it runs.
     pub fn configure(mut self, change: impl FnOnce(Server) -> Server + Send + 'static) -> Self {
-        self.changes.push(Box::new(change));
+        self.changes.get_mut().push(Box::new(change));
         self
     }
 
@@ -90,7 +92,7 @@ impl Dns {
         let Self { udp, tcp, address, config, service_ip, changes } = self;
         let (assembly, client) = (assembly.clone(), assembly.addon("coredns"));
         let server = Server::new(client.clone(), config).map_err(Error::of("cluster DNS"))?;
-        let server = changes.into_iter().fold(server, |server, change| change(server));
+        let server = changes.into_inner().into_iter().fold(server, |server, change| change(server));
         let server = server.with_pods_of(node).with_config_map("kube-system", rbac::CONFIG_MAP);
         let (ready, endpoints) = (server.ready(), Endpoints::new(node.to_owned(), address));
         let service =

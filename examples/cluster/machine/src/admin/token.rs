@@ -170,7 +170,7 @@ async fn control_plane_line(
         return Err("a control plane on several machines needs the embedded store".into());
     }
     let (client, keys) = (of.client().await?, SharedKeys::read(&of.data_dir)?);
-    let membership = ha::ask(&of.data_dir, &client).await?;
+    let membership = ha::request_promotion(&of.data_dir, &client).await?;
     let (token, data) = create(&client, ttl, description).await?;
     let key = keys.upload(&client, &membership, &format!("{NAME}{}", token.id())).await?;
     Ok(format!("{} --control-plane --certificate-key {key}", join_line(&data, &token)?))

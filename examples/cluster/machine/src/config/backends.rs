@@ -17,6 +17,8 @@ type OpenStore = Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Store>
 ///
 /// Those of the store and the cluster need the control plane in this process, so they rule out static pods and further control plane
 /// nodes. Workers can join.
+///
+/// A machine follows changed settings by executing its program again, so a store has to keep its data on disk.
 #[derive(Clone, Default)]
 #[must_use]
 pub struct Backends {
@@ -46,7 +48,7 @@ impl Backends {
         self
     }
 
-    /// Changes the control plane: kinds, admission plugins, controllers, scheduler plugins.
+    /// Changes the control plane: kinds, admission plugins, controllers, scheduler plugins. The store and the supervisor stay the machine's.
     pub fn cluster(mut self, change: impl Fn(Builder) -> Builder + Send + Sync + 'static) -> Self {
         self.cluster.0.push(Arc::new(change));
         self
@@ -61,7 +63,7 @@ impl Backends {
         self
     }
 
-    /// Puts a pod network in front of the built-in one, or of the embedded runtime's CNI plugins.
+    /// Puts a pod network in front of the built-in one, or of the embedded runtime's CNI plugins. With any other network the start fails.
     pub fn wrap_network(
         mut self,
         wrap: impl Fn(Arc<dyn NetworkPlugin>) -> Arc<dyn NetworkPlugin> + Send + Sync + 'static,
@@ -88,7 +90,7 @@ impl Backends {
     }
 
     pub(crate) fn changes_control_plane(&self) -> bool {
-        self.has_store() || !self.store.0.is_empty() || !self.cluster.0.is_empty()
+        self.has_store() || !self.store.is_empty() || !self.cluster.is_empty()
     }
 
     pub(crate) fn check(&self, control_plane: &ControlPlaneConfig) -> Result<(), Failure> {
@@ -113,6 +115,10 @@ impl fmt::Debug for Backends {
 pub(crate) struct Changes<T>(Vec<Change<T>>);
 
 impl<T> Changes<T> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn apply(&self, value: T) -> T {
         self.0.iter().fold(value, |value, change| change(value))
     }

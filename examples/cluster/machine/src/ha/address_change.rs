@@ -16,7 +16,7 @@ use kube_node::network::host::HostNetwork;
 use tokio::time::{Instant, sleep};
 
 use super::member::accepts;
-use super::membership::CLIENTS;
+use super::membership::CLIENT_PORT;
 use super::{EtcdMembers, LocalView, Member, Membership, retry_for};
 use crate::lifecycle::Restart;
 use crate::{MachineConfig, host_setup};
@@ -117,8 +117,8 @@ pub(crate) async fn unreachable(membership: &Membership) -> Failure {
     while since.elapsed() < FORWARDING_TIMEOUT {
         sleep(POLL).await;
         if !HostNetwork::read().is_ok_and(|host| !host.has(address))
-            || !accepts(Ipv4Addr::LOCALHOST.into(), CLIENTS).await
-            || accepts(address, CLIENTS).await
+            || !accepts(Ipv4Addr::LOCALHOST.into(), CLIENT_PORT).await
+            || accepts(address, CLIENT_PORT).await
             || accepts(address, membership.secure_port).await
         {
             since = Instant::now();

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use super::membership::{CLIENTS, url};
+use super::membership::{CLIENT_PORT, url};
 use super::peers::{Peer, PeerState};
 use super::{CaPair, LocalView, Member, Membership, retry};
 
@@ -119,7 +119,7 @@ impl EtcdMembers {
     }
 
     async fn state_of(&self, address: IpAddr) -> PeerState {
-        match tokio::time::timeout(TIMEOUT / 2, TcpStream::connect((address, CLIENTS))).await {
+        match tokio::time::timeout(TIMEOUT / 2, TcpStream::connect((address, CLIENT_PORT))).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return PeerState::Stopped,
             Ok(Err(error)) => return PeerState::Unknown(error.to_string()),
@@ -152,7 +152,7 @@ impl EtcdMembers {
     }
 
     async fn call(&self, at: IpAddr, verb: &str, request: Value) -> Result<Value, Failure> {
-        let (url, method) = (url(at, CLIENTS), format!("cluster/member/{verb}"));
+        let (url, method) = (url(at, CLIENT_PORT), format!("cluster/member/{verb}"));
         let server = Server::new(&url, Some(&self.tls))?;
         let answer = tokio::time::timeout(TIMEOUT, server.call(&method, &request)).await;
         let answer = answer.unwrap_or_else(|_| Err("request timed out".into()));

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::net::TcpStream;
 
-use super::membership::{CLIENTS, PEERS};
+use super::membership::{CLIENT_PORT, PEER_PORT};
 use crate::maintenance::store;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -42,7 +42,7 @@ impl Member {
     /// Whether either of etcd's ports accepts connections. A member without an IP address cannot be probed, and counts as listening.
     pub(crate) async fn is_listening(&self) -> bool {
         let Some(address) = self.address() else { return true };
-        let (clients, peers) = tokio::join!(accepts(address, CLIENTS), accepts(address, PEERS));
+        let (clients, peers) = tokio::join!(accepts(address, CLIENT_PORT), accepts(address, PEER_PORT));
         clients || peers
     }
 }

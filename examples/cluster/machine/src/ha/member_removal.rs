@@ -46,8 +46,11 @@ pub(crate) async fn run(dir: &Path, admin: &Client) {
 async fn reconcile(dir: &Path, admin: &Client, grace: &mut GracePeriod) -> Result<(), Failure> {
     let facts = observe(dir, admin).await?;
     if let Some(member) = grace.expired(plan::removal(&facts), Instant::now()) {
-        store::call(dir, "cluster/member/remove", json!({"ID": member.id})).await?;
         let (name, id) = (&member.name, member.id.parse::<u64>()?);
+        let removed = store::call(dir, "cluster/member/remove", json!({"ID": member.id})).await;
+        removed.inspect_err(
+            |error| tracing::warn!(%error, "failed to remove the etcd member {name}, retrying"),
+        )?;
         tracing::warn!(
             "removed the etcd member {name} ({id:x}): its Node was deleted, and it does not answer"
         );

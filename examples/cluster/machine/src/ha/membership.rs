@@ -13,8 +13,8 @@ use crate::maintenance::state;
 
 const FILE: &str = "control-plane.json";
 /// etcd's client port.
-pub(super) const CLIENTS: u16 = 2379;
-pub(super) const PEERS: u16 = 2380;
+pub(super) const CLIENT_PORT: u16 = 2379;
+pub(super) const PEER_PORT: u16 = 2380;
 const ADVERTISE_ADDRESS: &str = "advertise-address";
 
 /// A machine's place in a control plane of several.
@@ -105,7 +105,7 @@ impl Membership {
     }
 
     pub(super) fn peer_url(&self) -> String {
-        url(self.address, PEERS)
+        url(self.address, PEER_PORT)
     }
 
     /// The machine need not have the address at which it is reached.
@@ -116,13 +116,13 @@ impl Membership {
     /// The flags that make its etcd a member, whose certificates are in `pki`.
     pub(crate) fn etcd_flags(&self, pki: &str) -> [String; 8] {
         // No node has a capital letter in its name.
-        let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEERS))).unwrap_or_default();
+        let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEER_PORT))).unwrap_or_default();
         [
             format!("--initial-advertise-peer-urls={}", self.peer_url()),
             format!("--initial-cluster={}={}{sponsor}", self.node, self.peer_url()),
             format!("--initial-cluster-state={}", if sponsor.is_empty() { "new" } else { "existing" }),
             format!("--initial-cluster-token={}", self.token.as_deref().unwrap_or("etcd-cluster")),
-            format!("--listen-peer-urls={}", url(self.listens_at(), PEERS)),
+            format!("--listen-peer-urls={}", url(self.listens_at(), PEER_PORT)),
             format!("--peer-cert-file={pki}/server.crt"),
             format!("--peer-key-file={pki}/server.key"),
             format!("--peer-trusted-ca-file={pki}/ca.crt"),

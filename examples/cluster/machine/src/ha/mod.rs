@@ -31,7 +31,7 @@ pub(super) use ephemeral::CaPair;
 pub(super) use etcd_members::EtcdMembers;
 pub(super) use member::{LocalView, Member};
 pub(super) use membership::Membership;
-pub(super) use promotion::{ask, asked, with_membership};
+pub(super) use promotion::{await_promotion, request_promotion, with_membership};
 pub(super) use shared_keys::SharedKeys;
 
 /// The label of these machines' nodes.

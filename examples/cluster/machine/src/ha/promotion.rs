@@ -18,7 +18,7 @@ use crate::{MachineConfig, Runtime, Store};
 const REQUEST_FILE: &str = "control-plane.wish";
 
 /// The membership of the machine with this data directory, once its roles work. The first machine is asked to create one.
-pub(crate) async fn ask(dir: &Path, admin: &Client) -> Result<Membership, Failure> {
+pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Membership, Failure> {
     // A cluster that does not run is named at once.
     admin.apiserver_version().await?;
     let membership = match Membership::read(dir)? {
@@ -50,7 +50,7 @@ async fn request(dir: &Path) -> Result<Membership, Failure> {
 }
 
 /// Waits until this machine has been asked to create its membership, and has. It counts from the next start on.
-pub(crate) async fn asked(machine: &MachineConfig) -> Result<(), Failure> {
+pub(crate) async fn await_promotion(machine: &MachineConfig) -> Result<(), Failure> {
     let request = machine.data_dir.join(REQUEST_FILE);
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -106,7 +106,7 @@ mod tests {
         let mut machine = MachineConfig::new(dir.path());
         (machine.node.runtime, machine.node.ip) = (Some(Runtime::Embedded), Some([192, 0, 2, 1].into()));
         change(&mut machine);
-        tokio::spawn(async move { asked(&machine).await });
+        tokio::spawn(async move { await_promotion(&machine).await });
         let answer = request(dir.path()).await;
         assert_eq!(
             fs::read_dir(dir.path()).unwrap().count(),

@@ -56,6 +56,7 @@ pub struct JoinRequest {
 ///
 /// The machine remembers its [`node`](MachineConfig::node), [`roles`](MachineConfig::roles) and
 /// [`maintenance`](MachineConfig::maintenance) settings. Only a control plane node may change [cluster-wide](MachineConfig::cluster) ones.
+/// The cluster decides its [`ranges`](MachineConfig::ranges) and [`control_plane`](MachineConfig::control_plane) settings.
 ///
 /// # Errors
 /// If the cluster can't be reached or verified, a component does not start, or one fails later.

@@ -21,7 +21,7 @@ use crate::{MachineConfig, pki};
 
 /// In `kube-system`, with the key `ca.crt`.
 pub(crate) const CONFIG_MAP: &str = "cluster-ca";
-const CAS: &str = "cluster.local/trusted-cas";
+pub(crate) const TRUSTED_CAS: &str = "cluster.local/trusted-cas";
 const ACCOUNT_KEYS: &str = "cluster.local/service-account-keys";
 
 /// Eight digits that change with the bytes.
@@ -52,7 +52,7 @@ impl Trusted {
     /// By their keys: each machine renews its copy of a CA by itself.
     pub(crate) fn cas(pem: &str) -> Self {
         let keys = each_ca(pem).filter_map(|ca| KeyHash::of_certificate(ca).ok());
-        Self([(CAS, keys.map(|key| short(key.to_string().as_bytes())).collect())].into())
+        Self([(TRUSTED_CAS, keys.map(|key| short(key.to_string().as_bytes())).collect())].into())
     }
 
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
@@ -142,24 +142,28 @@ mod tests {
 
     #[test]
     fn only_a_node_that_signs_with_a_new_key_prevents_an_abort() {
-        let own = Trusted([(CAS, vec!["old".into(), "new".into()])].into());
+        let own = Trusted([(TRUSTED_CAS, vec!["old".into(), "new".into()])].into());
         for (theirs, expected) in
             [("old", false), ("old,new", false), ("old,other", false), ("new,old", true)]
         {
-            assert_eq!(own.is_overtaken_by(&[(CAS.into(), theirs.into())].into()), expected, "{theirs}");
+            assert_eq!(
+                own.is_overtaken_by(&[(TRUSTED_CAS.into(), theirs.into())].into()),
+                expected,
+                "{theirs}"
+            );
         }
     }
 
     #[test]
     fn a_step_waits_for_every_node() {
         let list = |text: &str| text.split(',').map(str::to_owned).collect();
-        let own = Trusted([(CAS, list("new,old")), (ACCOUNT_KEYS, list("b,a"))].into());
+        let own = Trusted([(TRUSTED_CAS, list("new,old")), (ACCOUNT_KEYS, list("b,a"))].into());
         for (annotations, expected) in [
             (&[][..], [false, false]),
-            (&[(CAS, "old")], [false, false]),
-            (&[(CAS, "old,new")], [true, false]),
-            (&[(CAS, "new,old")], [true, true]),
-            (&[(CAS, "new,old"), (ACCOUNT_KEYS, "a,b")], [true, false]),
+            (&[(TRUSTED_CAS, "old")], [false, false]),
+            (&[(TRUSTED_CAS, "old,new")], [true, false]),
+            (&[(TRUSTED_CAS, "new,old")], [true, true]),
+            (&[(TRUSTED_CAS, "new,old"), (ACCOUNT_KEYS, "a,b")], [true, false]),
         ] {
             let map =
                 annotations.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();

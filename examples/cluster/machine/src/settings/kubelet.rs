@@ -46,21 +46,37 @@ impl ClusterSettings {
         FIELDS.map(String::from).into_iter().zip(values).collect()
     }
 
-    /// Takes those of `fields` that are there and valid.
+    /// Reads the valid fields. A value that a kubelet would refuse is ignored: one edit of the ConfigMap must not stop every machine.
     pub(super) fn read_kubelet_fields(&mut self, fields: &Map<String, Value>) {
-        fn read<T: DeserializeOwned>(field: Option<&Value>, setting: &mut T) {
-            if let Some(value) = field.and_then(|value| T::deserialize(value).ok()) {
-                *setting = value;
-            }
-        }
         let [eviction, high, _, grace, _, reserved] = FIELDS.map(|name| fields.get(name));
-        read(eviction, &mut self.eviction_hard);
-        read(high, &mut self.image_gc_high_threshold);
-        read(grace, &mut self.shutdown_grace_period);
-        read(reserved, &mut self.system_reserved);
+        self.set_if_valid(eviction, |settings| &mut settings.eviction_hard);
+        self.set_if_valid(high, |settings| &mut settings.image_gc_high_threshold);
+        self.set_if_valid(grace, |settings| &mut settings.shutdown_grace_period);
+        self.set_if_valid(reserved, |settings| &mut settings.system_reserved);
     }
 
-    /// Tells a kubelet, with the fields of this machine's `own` KubeletConfiguration above these. Its name, places and labels stay.
+    fn set_if_valid<T: DeserializeOwned>(&mut self, value: Option<&Value>, field: fn(&mut Self) -> &mut T) {
+        let Some(value) = value.and_then(|value| T::deserialize(value).ok()) else { return };
+        let mut changed = self.clone();
+        *field(&mut changed) = value;
+        if changed.kubelet_settings(&Value::Null).is_ok() {
+            *self = changed;
+        }
+    }
+
+    fn kubelet_settings(&self, overrides: &Value) -> Result<Settings, Failure> {
+        let mut document = Value::Object(self.kubelet_fields());
+        (document["apiVersion"], document["kind"]) =
+            (json!("kubelet.config.k8s.io/v1beta1"), json!("KubeletConfiguration"));
+        overrides
+            .as_object()
+            .into_iter()
+            .flatten()
+            .for_each(|(field, value)| document[field] = value.clone());
+        Ok(Settings::from_yaml(&document.to_string())?)
+    }
+
+    /// Configures a kubelet. This machine's `own` KubeletConfiguration takes precedence; the node's name, paths and labels are kept.
     pub(crate) fn apply_to_kubelet(
         &self,
         own: &Value,
@@ -69,11 +85,7 @@ impl ClusterSettings {
         if let Some((field, instead)) = RESERVED.iter().find(|(field, _)| own.get(field).is_some()) {
             return Err(format!("--kubelet-arg: `cluster` sets {field} itself{instead}").into());
         }
-        let mut document = Value::Object(self.kubelet_fields());
-        (document["apiVersion"], document["kind"]) =
-            (json!("kubelet.config.k8s.io/v1beta1"), json!("KubeletConfiguration"));
-        own.as_object().into_iter().flatten().for_each(|(field, value)| document[field] = value.clone());
-        let read = Settings::from_yaml(&document.to_string())?;
+        let read = self.kubelet_settings(own)?;
         read.ignored()
             .iter()
             .for_each(|(field, reason)| tracing::warn!("kubelet: {field} has no effect: {reason}"));
@@ -96,5 +108,20 @@ impl ClusterSettings {
             ..read
         };
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_kubelet_config_fields_are_ignored() {
+        let fields = json!({"imageGCHighThresholdPercent": 150, "evictionHard": {"memory.available": "much"},
+            "shutdownGracePeriod": "soon", "systemReserved": {"cpu": "1"}});
+        let mut settings = ClusterSettings::default();
+        settings.read_kubelet_fields(fields.as_object().unwrap());
+        let system_reserved = [("cpu".into(), "1".into())].into();
+        assert_eq!(settings, ClusterSettings { system_reserved, ..Default::default() });
     }
 }

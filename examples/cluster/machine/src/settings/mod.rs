@@ -22,7 +22,9 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use ownership::Statement;
 pub(crate) use published::{PublishedSettings, published_ranges};
-pub(crate) use sync::{CACHE_FILE, cached, changed, check_worker, publish, resolve, restart_if_changed};
+pub(crate) use sync::{
+    CACHE_FILE, cached, changed, check_worker, publish, resolve, restart_if_changed, stagger,
+};
 
 /// The settings on which all machines of a cluster agree. They serialize by the names of their flags.
 ///

@@ -16,7 +16,7 @@ pub(crate) type Statement = BTreeMap<String, Value>;
 pub(super) type Owners = BTreeMap<String, Statement>;
 
 /// Begins the owner of settings that an earlier release published, followed by its endpoint. No node has such a name.
-pub(super) const FIRST_MACHINE: &str = "@";
+pub(super) const LEGACY_OWNER_PREFIX: &str = "@";
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Merged {
@@ -67,9 +67,9 @@ pub(super) fn merge(stored: &ClusterSettings, owners: &Owners, node: &str, state
     for ((setting, value), default) in
         values.iter_mut().zip(ClusterSettings::default().values().into_values())
     {
-        let other_owner = owners
-            .iter()
-            .find(|(owner, theirs)| !owner.starts_with(FIRST_MACHINE) && theirs.get(setting) == Some(value));
+        let other_owner = owners.iter().find(|(owner, theirs)| {
+            !owner.starts_with(LEGACY_OWNER_PREFIX) && theirs.get(setting) == Some(value)
+        });
         let (was_stated, setting) = (earlier.get(setting), setting.clone());
         match (stated.get(&setting), other_owner) {
             (Some(own), _) if own == value => {}

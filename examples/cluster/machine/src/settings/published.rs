@@ -11,14 +11,14 @@ use kube_cluster_compose::{Failure, objects};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::ownership::{FIRST_MACHINE, Owners};
+use super::ownership::{LEGACY_OWNER_PREFIX, Owners};
 use super::{ClusterSettings, Part, kubelet};
 use crate::ranges::AddressRanges;
 use crate::{MachineConfig, dns, ranges};
 
 pub(super) const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
 pub(super) const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
-/// On the first of them, since kubeadm knows nothing of this.
+// Settings that kubeadm lacks are annotations of `kubeadm-config`.
 const BALANCERS: &str = "cluster.local/load-balancer-cidr";
 const POD_NETWORK: &str = "cluster.local/pod-network";
 const FEATURES: &str = "cluster.local/features";
@@ -212,7 +212,7 @@ impl PublishedSettings {
     fn with_first_machine_as_owner(mut self, endpoint: &str) -> Self {
         if self.owners.is_empty() {
             let statement = self.settings().statement(&BTreeSet::new());
-            self.owners.insert(format!("{FIRST_MACHINE}{endpoint}"), statement);
+            self.owners.insert(format!("{LEGACY_OWNER_PREFIX}{endpoint}"), statement);
         }
         self
     }

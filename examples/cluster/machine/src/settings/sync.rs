@@ -10,7 +10,7 @@ use kube_cluster_compose::{Assembly, Failure, objects};
 use kube_cluster_programs::json_file;
 use tokio::time::{sleep, timeout};
 
-use super::ownership::{FIRST_MACHINE, Note, merge};
+use super::ownership::{LEGACY_OWNER_PREFIX, Note, merge};
 use super::published::{CLUSTER, KUBELET};
 use super::{PublishedSettings, Statement, kubeadm};
 use crate::lifecycle::Restart;
@@ -80,7 +80,7 @@ fn desired(machine: &MachineConfig, stored: Option<PublishedSettings>) -> (Publi
     if machine.inherited.is_some() {
         machine.ranges = stored.as_ref().map_or(machine.ranges, PublishedSettings::ranges);
     } else if let Some(own) =
-        owners.remove(&format!("{FIRST_MACHINE}{}", machine.server().trim_start_matches("https://")))
+        owners.remove(&format!("{LEGACY_OWNER_PREFIX}{}", machine.server().trim_start_matches("https://")))
     {
         owners.entry(node.clone()).or_insert(own);
     }
@@ -114,9 +114,11 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
     if !is_current || !has_version || machine.inherited.is_none() {
         let mut further = kubeadm::local_paths(&machine);
         further["kubernetesVersion"] = version.into();
-        let [mut cluster_map, kubelet_map] = desired.objects(&machine.server(), &further);
-        if let Some(version) = cluster.and_then(|map| map.metadata.resource_version) {
-            cluster_map["metadata"]["resourceVersion"] = version.into();
+        let [mut cluster_map, mut kubelet_map] = desired.objects(&machine.server(), &further);
+        for (map, read) in [(&mut cluster_map, cluster), (&mut kubelet_map, kubelet)] {
+            if let Some(version) = read.and_then(|read| read.metadata.resource_version) {
+                map["metadata"]["resourceVersion"] = version.into();
+            }
         }
         // The owners are in the last one: until it is written, this machine's change counts as new, and is tried again.
         for map in [kubeadm::proxy(&machine), kubelet_map, cluster_map] {
@@ -140,7 +142,11 @@ async fn without_deleted_owners(
     admin: &Client,
 ) -> Result<PublishedSettings, Failure> {
     for owner in Vec::from_iter(
-        stored.owners.keys().filter(|owner| *owner != own && !owner.starts_with(FIRST_MACHINE)).cloned(),
+        stored
+            .owners
+            .keys()
+            .filter(|owner| *owner != own && !owner.starts_with(LEGACY_OWNER_PREFIX))
+            .cloned(),
     ) {
         if objects::all::<Node>(admin).get_metadata_opt(&owner).await?.is_none() {
             stored.owners.remove(&owner);
@@ -188,14 +194,23 @@ pub(crate) async fn restart_if_changed(machine: &MachineConfig, assembly: &Assem
     fetch_changed(machine, assembly).await.map_or(Ok(()), |now| Err(restart(machine, assembly, &now)))
 }
 
+/// How long this machine delays a restart that all control plane nodes make.
+pub(crate) fn stagger(machine: &MachineConfig) -> Duration {
+    cached(&machine.data_dir).ok().flatten().map_or(Duration::ZERO, |settings| delay(machine, &settings))
+}
+
+fn delay(machine: &MachineConfig, settings: &PublishedSettings) -> Duration {
+    let position = settings.owners.keys().position(|owner| *owner == machine.node_name());
+    STAGGER * position.and_then(|position| u32::try_from(position).ok()).unwrap_or(0)
+}
+
 /// Waits for a change, and returns a [`Restart`].
 pub(crate) async fn changed(machine: &MachineConfig, assembly: &Assembly) -> Failure {
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(now) = fetch_changed(machine, assembly).await else { continue };
-        let position = now.owners.keys().position(|owner| *owner == machine.node_name()).unwrap_or(0);
         // At least for a moment, since the two ConfigMaps are not written at once.
-        sleep(STAGGER * u32::try_from(position).unwrap_or(0) + Duration::from_secs(1)).await;
+        sleep(delay(machine, &now) + Duration::from_secs(1)).await;
         if let Some(now) = fetch_changed(machine, assembly).await {
             return restart(machine, assembly, &now);
         }

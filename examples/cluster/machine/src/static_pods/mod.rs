@@ -165,7 +165,7 @@ async fn enter(machine: &MachineConfig, plan: &Plan<'_>, membership: &Membership
     manifest_dir::write(&dir, &Plan { membership: Some(&membership), ..plan.clone() }, &ROLES)
 }
 
-/// What tells this program from another one.
+/// The ID of the roles' image, which differs between builds.
 async fn program(runtime: &dyn Seam) -> Result<String, Failure> {
     let image =
         runtime.images().status(demo_image::ROLES).await?.ok_or("the image of this program is missing")?;

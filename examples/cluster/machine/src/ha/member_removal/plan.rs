@@ -61,7 +61,8 @@ pub(super) fn removal(facts: &Facts) -> Option<&MemberFacts> {
     facts.members.iter().filter(|member| !member.is_listening).find(|member| {
         let is_deleted = member.node_uid.is_none() && facts.records.contains_key(&member.id);
         let is_replaced =
-            member.node_uid.is_some() && facts.namesakes(member).any(|other| other.is_listening);
+            member.node_uid.as_ref().is_some_and(|uid| facts.records.get(&member.id) != Some(uid))
+                && facts.namesakes(member).any(|other| other.is_listening);
         let voters = Vec::from_iter(facts.others(member).filter(|other| !other.is_learner));
         let listening = voters.iter().filter(|voter| voter.is_listening).count();
         (is_deleted || is_replaced) && listening > voters.len() / 2
@@ -118,6 +119,7 @@ mod tests {
             ("promoted, and rebooting before it registered", &["c - - down"], None),
             ("replaced under its name", &["c u v down", "c - v up"], Some("0")),
             ("replaced before it was recorded", &["c - v down", "c - v up"], Some("0")),
+            ("rebooting, while a namesake joins", &["c u u down", "c - u up"], None),
             ("replaced by a machine that is down too", &["c u v down", "c v v down"], None),
             ("the rest would have no quorum", &["c u - down", "d w w down", "e x x down"], None),
             (

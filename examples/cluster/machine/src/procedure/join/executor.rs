@@ -16,7 +16,8 @@ use crate::{JoinRequest, MachineConfig, settings};
 
 const CREDENTIALS: [&str; 2] = ["kubelet/pki", "kubelet.kubeconfig"];
 /// These describe a cluster of the machine's own. Beside its store they stay.
-const OWN_CLUSTER: [&str; 4] = [state::FILE, settings::CACHE_FILE, FORMER_JOIN_FILE, "ranges.json"];
+const OWN_CLUSTER: [&str; 5] =
+    [state::FILE, crate::version::FILE, settings::CACHE_FILE, FORMER_JOIN_FILE, "ranges.json"];
 
 /// The results of discovery, before any of them is saved.
 pub(super) struct Enrollment {

@@ -14,12 +14,9 @@ use super::plan::{Conflict, ControlPlane, Discovery, Facts, NodeObject};
 use crate::ha::{EtcdMembers, Member, Membership, SharedKeys};
 use crate::join::discover::{self, Discovered};
 use crate::join::{Joined, Records, Role};
-use crate::maintenance::keys::{each_ca, short};
+use crate::maintenance::keys::{TRUSTED_CAS, each_ca, short};
 use crate::maintenance::{s3, store};
 use crate::{CertificateKey, JoinRequest, MachineConfig, fence, node_name, settings};
-
-/// The annotation in which each machine lists the CAs that it has loaded.
-const TRUSTED_CAS: &str = "cluster.local/trusted-cas";
 
 /// The enrollment is missing only where the plan refuses, or starts the machine's own cluster.
 pub(super) async fn observe(

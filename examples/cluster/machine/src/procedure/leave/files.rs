@@ -15,7 +15,8 @@ use crate::static_pods::ROLES;
 const DATA: [&str; 2] = ["store", "pki"];
 const NODE_FILES: [&str; 2] = ["kubelet.kubeconfig", "kubelet/pki"];
 /// `node.json` stays, so that a first machine that joins again keeps the name to which its volumes are bound.
-const CONTROL_PLANE_FILES: [&str; 8] = [
+const CONTROL_PLANE_FILES: [&str; 9] = [
+    crate::version::FILE,
     crate::settings::CACHE_FILE,
     crate::join::FORMER_JOIN_FILE,
     "ranges.json",

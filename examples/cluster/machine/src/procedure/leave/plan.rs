@@ -157,7 +157,7 @@ fn leave_control_plane(
     steps.push(Step::StopRoles);
     steps.extend(own.map(|own| Step::RemoveMember { id: own.id.clone(), through: successor.address }));
     // A member that a recovery has removed may hold writes that the cluster lacks.
-    Ok((steps, departure(&successor.server, own.is_none() && facts.force)))
+    Ok((steps, departure(&successor.server, own.is_none())))
 }
 
 /// Another voter that answers, if enough of them do to go on without this machine.

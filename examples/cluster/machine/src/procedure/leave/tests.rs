@@ -96,7 +96,7 @@ fn leave_past_an_obstacle_needs_force_and_keeps_a_members_data() {
 #[test]
 fn leave_of_a_removed_member_spares_its_replacement() {
     for (letters, force, expected) in [
-        ("qq", false, format!("StopProcess DeleteNode StopRoles {LOCAL_STEPS}")),
+        ("qq", false, format!("StopProcess DeleteNode StopRoles {LOCAL_STEPS_KEEPING}")),
         ("qq", true, format!("StopProcess DeleteNode StopRoles {LOCAL_STEPS_KEEPING}")),
         ("qr", true, format!("StopProcess StopRoles {LOCAL_STEPS_KEEPING}")),
     ] {
@@ -153,12 +153,15 @@ async fn interrupted_leave_starts_as_nothing_else_and_completes() {
             let (dir, mut model) =
                 (temporary.path(), Model { is_reachable, has_member: true, has_service: true });
             let is_done = model.leave(dir, limit).await;
+            let mut keeps_data = !is_reachable;
             if !is_done {
                 match Records::read(dir).unwrap().role {
                     Role::Leaving => {
                         assert!(refuse_joined(dir).unwrap_err().to_string().contains("interrupted"))
                     }
                     now => {
+                        // Nothing shows who has removed the member, so its data may be newer than the cluster's.
+                        keeps_data |= !model.has_member;
                         assert!(now == role && dir.join("store").exists() == (role != Role::Worker), "{case}")
                     }
                 }
@@ -174,7 +177,7 @@ async fn interrupted_leave_starts_as_nothing_else_and_completes() {
             let kept = Vec::from_iter(aside.iter().flat_map(|name| entries(&dir.join(name))));
             assert_eq!(
                 kept.join(" "),
-                if is_reachable || role == Role::Worker { "" } else { "pki store" },
+                if keeps_data && role != Role::Worker { "pki store" } else { "" },
                 "{case}"
             );
             if is_done {

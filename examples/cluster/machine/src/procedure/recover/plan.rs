@@ -61,7 +61,7 @@ fn lost_peers(facts: &Facts) -> Result<&[Peer], String> {
             "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again"
         }
         Member::HasQuorum => {
-            "etcd has a quorum, so nothing was changed: remove a lost member with `etcdctl member remove`"
+            "etcd has a quorum, so nothing was changed: remove a lost member with `kubectl delete node`"
         }
     };
     Err(refusal.into())
