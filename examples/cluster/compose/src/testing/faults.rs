@@ -15,6 +15,7 @@ use crate::clients::Transport;
 /// A failure for [`TestCluster::inject`](super::TestCluster::inject). The request does not reach the API server.
 ///
 /// ```
+/// # use kube_cluster_compose as kube_cluster;
 /// let twice = kube_cluster::testing::Fault::conflict().on("databases/status").times(2);
 /// ```
 #[derive(Clone, Debug)]

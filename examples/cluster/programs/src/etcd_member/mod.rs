@@ -1,4 +1,4 @@
-//! A member of the store behind etcd's API, inside of another program. The command line is [`binaries::etcd`](super::programs::etcd).
+//! A member of the store behind etcd's API, inside of another program. The command line is [`binaries::etcd`](crate::binaries::etcd).
 
 mod group;
 mod listen;

@@ -1,6 +1,7 @@
 //! The program `kube-scheduler`, with whatever plugins its caller brings along: a copy of it needs one line.
 //!
 //! ```no_run
+//! # mod kube_cluster { pub use kube_cluster_programs as cli; }
 //! use kube_sched::framework::Registry;
 //!
 //! fn main() -> std::process::ExitCode {
