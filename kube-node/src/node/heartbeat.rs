@@ -152,7 +152,11 @@ impl Heartbeat {
         let is_due = told.is_none() || last.elapsed() >= self.config.status_report;
         let old = match told.take() {
             Some(old) => old,
-            None => self.in_time(self.register()).await?.status.unwrap_or_default(),
+            None => {
+                let node = self.in_time(self.register()).await?;
+                self.prepare_network(node.spec.unwrap_or_default()).await;
+                node.status.unwrap_or_default()
+            }
         };
         let begun = *self.attached.begun().borrow();
         let measured = self.measure().await;

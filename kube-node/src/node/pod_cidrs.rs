@@ -44,6 +44,15 @@ impl Heartbeat {
         }
     }
 
+    /// A runtime that has restarted lacks the pod CIDRs. Without them the first status would turn a Ready node NotReady.
+    pub(super) async fn prepare_network(&self, spec: NodeSpec) {
+        let cidrs = of(spec);
+        if !cidrs.is_empty() && self.runtime.info().await.is_ok_and(|info| !info.network_ready) {
+            // `sync_pod_cidrs` reports a failure, and retries.
+            let _ = self.runtime.set_pod_cidrs(&cidrs).await;
+        }
+    }
+
     async fn change_cidrs(&self, former: &[IpNet], cidrs: &[IpNet]) -> Result<()> {
         self.runtime.set_pod_cidrs(cidrs).await?;
         if former == cidrs {

@@ -59,3 +59,16 @@ async fn pod_cidr_that_changed_while_the_kubelet_was_stopped_is_left() {
     cluster.start_with(config, Vec::new());
     cluster.pod_has_ip("10.1.8.").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn node_stays_ready_across_a_kubelet_restart() {
+    let cluster = Cluster::new();
+    let (stop, kubelet) = cluster.start();
+    cluster.run_pod_in("10.1.7.0/24").await;
+    stop.cancel();
+    kubelet.await.expect("it ends");
+    cluster.runtime.forget_pod_cidrs();
+    cluster.start();
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(cluster.api.event_count("NodeNotReady"), 0);
+}

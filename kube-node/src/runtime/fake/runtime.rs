@@ -153,6 +153,14 @@ impl FakeRuntime {
     }
 }
 
+#[cfg(test)]
+impl FakeRuntime {
+    /// The network is not ready until the pod CIDRs are set again, as after a restart of the embedded runtime.
+    pub(crate) fn forget_pod_cidrs(&self) {
+        self.state.lock().needs_cidrs = true;
+    }
+}
+
 #[async_trait]
 impl Runtime for FakeRuntime {
     async fn info(&self) -> Result<RuntimeInfo> {
@@ -160,7 +168,7 @@ impl Runtime for FakeRuntime {
             name: "fake".to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             ready: true,
-            network_ready: true,
+            network_ready: !self.state.lock().needs_cidrs,
             ..RuntimeInfo::default()
         })
     }
@@ -390,7 +398,8 @@ impl Runtime for FakeRuntime {
     }
 
     async fn set_pod_cidrs(&self, cidrs: &[IpNet]) -> Result<()> {
-        self.state.lock().cidrs = cidrs.to_vec();
+        let mut state = self.state.lock();
+        (state.cidrs, state.needs_cidrs) = (cidrs.to_vec(), false);
         Ok(())
     }
 }

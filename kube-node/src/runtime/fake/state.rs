@@ -26,6 +26,7 @@ pub(super) struct State {
     /// The credentials that private repositories accept.
     pub(super) logins: HashMap<String, Vec<RegistryAuth>>,
     pub(super) cidrs: Vec<IpNet>,
+    pub(super) needs_cidrs: bool,
     /// When the node began, and the CPU time of containers that have ended since.
     since: Timestamp,
     spent: u64,
@@ -41,6 +42,7 @@ impl State {
             images: BTreeMap::new(),
             scripts: HashMap::new(),
             logins: HashMap::new(),
+            needs_cidrs: false,
             cidrs,
             since,
             spent: 0,
